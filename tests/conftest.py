@@ -173,7 +173,6 @@ def patient_worker(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def spans() -> Iterator["Spans"]:
-    """What OpenTelemetry's SDK records of this test."""
     from tests.support.recorded_spans import recorded
 
     with recorded() as recorded_spans:

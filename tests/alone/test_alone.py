@@ -115,7 +115,7 @@ class Environment:
 
     def run(self, project: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
         """Run this Python in a project, which sees nothing of the checkout."""
-        return subprocess.run(  # noqa: S603 - the interpreter of an environment made here
+        return subprocess.run(
             [self.python, *arguments],
             cwd=project,
             env=self.variables(project) | variables,
@@ -162,12 +162,10 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def environment(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Environment:
-    """An environment with the wheel."""
     return install(tmp_path_factory.mktemp("environment") / "venv", "--no-deps", str(wheel))
 
 
 def empty_environment(folder: Path) -> Environment:
-    """A new environment without packages."""
     _python("-m", "venv", "--without-pip", str(folder))
     (site_packages,) = folder.glob("lib/*/site-packages")
     return Environment(folder / "bin" / "python", site_packages)
@@ -191,9 +189,7 @@ def link(environment: Environment, entries: Iterable[Path]) -> None:
 
 
 def _python(*arguments: str) -> None:
-    done = subprocess.run(  # noqa: S603 - this interpreter
-        [sys.executable, *arguments], capture_output=True, text=True, check=False
-    )
+    done = subprocess.run([sys.executable, *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -208,7 +204,6 @@ def make_project(folder: Path, app: str) -> Path:
 
 
 def kinds(template: dict[str, Any]) -> list[str]:
-    """Types of the resources, sorted."""
     return sorted(resource["Type"] for resource in template["Resources"].values())
 
 
@@ -373,7 +368,7 @@ def test_a_new_project_runs_locally_when_its_handler_imports_a_native_extension(
         "handler_package=",
         f"requirements_lock=Path({str(lock)!r}), handler_package=",
     )
-    with subprocess.Popen(  # noqa: S603 - the command of an environment made here
+    with subprocess.Popen(
         [environment.python.with_name("claim-check"), "local", "up"],
         cwd=new_project,
         env=environment.variables(new_project) | {"COLUMNS": "200", "AWS_PROFILE": "company", "LC_ALL": "C"},

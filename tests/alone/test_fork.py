@@ -38,7 +38,7 @@ assert not find_spec("claim_check") and not find_spec("claim_check_cdk")
 
 def fork(target):
     command = ["make", "fork", f"TO={target}", f"PYTHON={sys.executable}"]
-    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)  # noqa: S603 - our own
+    return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
 def test_a_vendored_copy_of_the_constructs_synthesizes_the_same_template_without_the_library(tmp_path):
@@ -46,7 +46,7 @@ def test_a_vendored_copy_of_the_constructs_synthesizes_the_same_template_without
     assert len(list(tmp_path.rglob("*.py"))) < 45
     program = NOT_INSTALLED + APP.format(package="claims", output="copy")
     environment = os.environ | {"PYTHONPATH": sysconfig.get_path("purelib")}  # -S skips the editable install there
-    subprocess.run([sys.executable, "-S", "-c", program], cwd=tmp_path, env=environment, check=True)  # noqa: S603 - our own
+    subprocess.run([sys.executable, "-S", "-c", program], cwd=tmp_path, env=environment, check=True)
     exec(APP.format(package="claim_check_cdk", output=str(tmp_path / "original")), {})  # noqa: S102 - our own
 
     copy, original = ((tmp_path / name / "Shop.template.json").read_text() for name in ("copy", "original"))
@@ -58,7 +58,7 @@ def test_an_app_that_mixes_the_copy_with_the_package_is_told_what_to_do(tmp_path
     assert fork(tmp_path / "claims").returncode == 0
     program = APP.format(package="claims", output="copy").replace("app.synth()", "")
     program += "import claim_check_cdk\nclaim_check_cdk.MessageQueue(stack, 'Other')"
-    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=False)  # noqa: S603 - our own
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode != 0
     assert "Fix: use only one" in done.stderr
 

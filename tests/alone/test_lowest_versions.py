@@ -49,13 +49,10 @@ pytestmark = pytest.mark.slow
 
 
 def run(*command, **variables):
-    """Run a command in the checkout."""
     sources = os.pathsep.join(str(ROOT / name) for name in ("constructs", "lambda_src", "ops", "."))
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
     environment = inherited | {"PYTHONPATH": sources} | variables
-    done = subprocess.run(  # noqa: S603 - our own commands
-        command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False
-    )
+    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 

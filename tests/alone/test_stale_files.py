@@ -43,7 +43,7 @@ def clone(tmp_path):
 
 def run(clone, command, **variables):
     environment = os.environ | {"UV_PYTHON": sys.executable, "UV_NO_CACHE": "1"} | variables
-    subprocess.run([sys.executable, "-m", *command.split()], cwd=clone, env=environment, check=True)  # noqa: S603 - ours
+    subprocess.run([sys.executable, "-m", *command.split()], cwd=clone, env=environment, check=True)
 
 
 def assert_wheel_is_current(folder):

@@ -153,9 +153,8 @@ class DeployedApp:
         return ConsumerSettings.from_environment(self.function(f"{pipeline}Consumer").variables)
 
     def command(self, *arguments):
-        """Run ``claim-check``, and return the completed process."""
         command = [sys.executable, "-m", "claim_check_ops", *arguments]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:  # noqa: S603 - our CLI
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
             try:
                 while not self.stopping.is_set():
                     try:

@@ -42,7 +42,6 @@ def find_stack(name):
 
 
 def stack_resources(stack, kind):
-    """Return a stack's resources of one type."""
     resources = listed(
         persistent_client("cloudformation"), "list_stack_resources", "StackResourceSummaries", StackName=stack
     )
@@ -58,7 +57,7 @@ def _run_cdk(assembly, *arguments):
     """Run the CDK CLI, show its output, and return the last line. It never outlives this call."""
     command = [_CDK, *arguments, "--app", assembly, "--progress", "errors-only", "--no-notices", "--no-color", "--ci"]
     last_line = ""
-    with subprocess.Popen(  # noqa: S603 - the project's CDK CLI
+    with subprocess.Popen(
         command,
         cwd=assembly,  # away from the example app's cdk.json
         env=os.environ | {"CDK_DISABLE_CLI_TELEMETRY": "true", "CDK_DISABLE_VERSION_CHECK": "1"},

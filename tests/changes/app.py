@@ -94,7 +94,6 @@ class Version:
         return self.loaded_partners() - set(self.stopped_partners)
 
     def accepting(self, tenant, event_type):
-        """The consumers that accept an event."""
         tenants = self.filtered_tenants or self.tenants
         has_tenant = tenants is None or tenant in tenants
         has_type = self.event_types is None or event_type in self.event_types

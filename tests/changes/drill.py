@@ -51,7 +51,7 @@ def _assembly_of(version):
     names = ("constructs", "lambda_src")
     roots = os.pathsep.join(str(files_of(version.release, *names) / name) for name in names)
     command = [sys.executable, app.__file__, json.dumps(asdict(version)), json.dumps(context), str(output)]
-    subprocess.run(command, env={**os.environ, "PYTHONPATH": roots}, check=True)  # noqa: S603 - our own program
+    subprocess.run(command, env={**os.environ, "PYTHONPATH": roots}, check=True)
     return output
 
 

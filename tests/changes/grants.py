@@ -53,7 +53,6 @@ class Keys:
     """Remembers the keys that the data of each bucket, queue, and table is encrypted with."""
 
     def __init__(self):
-        """Start without data."""
         self._used = defaultdict(set)
 
     def expire_data(self):

@@ -107,7 +107,6 @@ class Traffic:
         self._wait_until(lambda waiting: all(message["ReceiveCount"] > MAX_ATTEMPTS for message in waiting))
 
     def drain(self):
-        """Wait until each message is done."""
         self._wait_until(lambda waiting: not waiting)
 
     def _wait_until(self, is_done):

@@ -34,7 +34,6 @@ class Update:
     """
 
     def __init__(self, before, after):
-        """Compare two templates."""
         self.before = before
         self.after = after
         old = before["Resources"]

@@ -35,5 +35,4 @@ def case(request: pytest.FixtureRequest) -> Any:
 
 @pytest.fixture(scope="module", params=ITEMS)
 def items(request: pytest.FixtureRequest) -> Any:
-    """Each store of items in turn."""
     return request.getfixturevalue(request.param)

@@ -10,8 +10,6 @@ pytestmark = pytest.mark.integration
 
 
 class Full(PermanentError):
-    """The list has reached its limit."""
-
     code = "Full"
 
 

@@ -28,7 +28,6 @@ class Case:
     bucket: str = ""
 
     def spoil(self, message: ArchivedMessage, content: bytes) -> None:
-        """Overwrite what is stored of a message."""
         key = archive_key(message.delivery)
         if self.clients is None:
             self.archive.objects[key] = content  # type: ignore[attr-defined]  # the fake
@@ -38,7 +37,6 @@ class Case:
 
 @pytest.fixture(params=["fake", pytest.param("s3", marks=pytest.mark.integration)])
 def case(request: pytest.FixtureRequest) -> Case:
-    """An archive on one side."""
     if request.param == "fake":
         return Case(FakeArchive())
     clients: Clients = request.getfixturevalue("clients")

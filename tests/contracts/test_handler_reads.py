@@ -120,7 +120,7 @@ def test_concurrent_withdrawals_lose_no_updates(clients, bank, form, functions):
         for index in range(30 // functions):
             world.send(world.envelope(identity=f"{number}-{index}"))
         table = DynamoDbInbox(clients.dynamodb, inbox)
-        jitter = Random(number).random  # noqa: S311 - no secret
+        jitter = Random(number).random
         world.settle(lambda: world.consumer(withdraw, concurrency=10, table=table, random=jitter))
 
     with ThreadPoolExecutor(functions) as pool:

@@ -51,7 +51,6 @@ class Case:
 
 @pytest.fixture(scope="module")
 def fake() -> Case:
-    """The double."""
     rows = dict[str, InboxRow]()
     return Case(FakeInboxReader(rows), lambda row: rows.update({row.key: row}))
 
@@ -150,7 +149,6 @@ def test_the_oldest_change_comes_first_in_each_shard(case: Case, consumer: str) 
 
 
 def shard_of(row: InboxRow) -> str:
-    """Its partition of the index."""
     return tables.inbox_open_shard(consumer=row.consumer, key=row.key)
 
 
@@ -216,14 +214,12 @@ class Answers:
     """
 
     def __init__(self) -> None:
-        """Prepare none."""
         client = boto3.Session(region_name=REGION, aws_access_key_id="x", aws_secret_access_key="x").client("dynamodb")
         self.stub = Stubber(client)
         self.pauses = list[float]()
         self.reader = DynamoDbInbox(client, "inbox", sleep=self.pauses.append)
 
     def batch(self, keys: list[str], rows: list[InboxRow], left: list[str]) -> None:
-        """The answer to a batch of keys."""
         wanted = {"inbox": {"Keys": [{"pk": {"S": key}} for key in keys], "ConsistentRead": True}}
         unprocessed = {"inbox": {"Keys": [{"pk": {"S": key}} for key in left]}} if left else {}
         answer = {

@@ -58,7 +58,6 @@ class Case:
     write: Callable[[Any, str], None]
 
     def seed(self, **changes: Any) -> InboxRow:
-        """A row that is there."""
         row = row_of(**changes)
         assert self.table.replace(row, guard=None) is None
         return row
@@ -82,7 +81,6 @@ def postgres(database: Database) -> Case:
 
 @pytest.fixture(scope="module")
 def fake() -> Case:
-    """The double."""
     table = InMemoryInbox()
 
     def document(name: str) -> dict[str, Any] | None:
@@ -102,7 +100,6 @@ def putting(table: str) -> Callable[[Transaction, str], None]:
 
 @pytest.fixture(scope="module")
 def real(clients: Clients) -> Case:
-    """The adapter, on tables of its own."""
     client: Any = DirectClient(clients, "dynamodb")  # as in a consumer; a unit test compares it with the client
     inbox, documents = create_table(clients), f"documents-{uuid.uuid4()}"
     client.create_table(
@@ -268,7 +265,7 @@ def test_a_write_without_a_guard_fails_if_the_row_exists(case: Case) -> None:
 def test_a_conditional_write_succeeds_only_if_the_row_has_the_expected_owner_and_state_and_lease(
     case: Case,
     state: InboxState,
-    same_owner: bool,  # noqa: FBT001 - a parameter of the test
+    same_owner: bool,
     lease: str,
 ) -> None:
     row = case.seed(state="DEAD_LETTERING")
@@ -327,7 +324,6 @@ def handle(
 
 
 def names_of(number: int) -> list[str]:
-    """Names of new items."""
     return [uuid.uuid4().hex for _ in range(number)]
 
 
@@ -355,7 +351,6 @@ def commit(
 
 
 def done(row: InboxRow) -> InboxRow:
-    """The row completed."""
     return replace(row, state="COMPLETED", lease_until=0.0, last_code=None, last_message=None, updated_at=NOW)
 
 

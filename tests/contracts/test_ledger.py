@@ -45,7 +45,6 @@ class Case:
     bucket: str = ""
 
     def row(self, key: str = "a", **changes: Any) -> LedgerRow:
-        """A row with every field set."""
         row = LedgerRow(
             bucket=self.bucket,
             key=key,
@@ -64,13 +63,11 @@ class Case:
         return replace(row, **changes)
 
     def write(self, name: str) -> TableWrite:
-        """A write of the handler's."""
         return TableWrite(action="Put", table=self.documents, key={"pk": name}, item={"pk": name})
 
 
 @pytest.fixture(scope="module")
 def real(clients: Clients) -> Case:
-    """The adapter, on tables of its own."""
     client, ledger, documents = clients.dynamodb, f"ledger-{uuid.uuid4()}", f"documents-{uuid.uuid4()}"
     create_ledger(clients, ledger)
     client.create_table(
@@ -134,7 +131,7 @@ def test_unusual_and_long_keys_each_get_their_own_row(case: Case, key: str) -> N
 
 
 @pytest.mark.parametrize("with_effect", [False, True])
-def test_a_write_succeeds_only_if_the_revision_is_unchanged(case: Case, with_effect: bool) -> None:  # noqa: FBT001 - a parameter
+def test_a_write_succeeds_only_if_the_revision_is_unchanged(case: Case, with_effect: bool) -> None:
     first, second = case.row(), case.row(state="DELETED")
     effects = [case.write("one"), case.write("two"), case.write("three")]
 

@@ -45,19 +45,16 @@ class Case:
 
 @pytest.fixture(params=["fake", pytest.param("sqs", marks=pytest.mark.integration)])
 def make(request: pytest.FixtureRequest) -> Callable[[str], Case]:
-    """Makes queues on one side."""
     return _fake if request.param == "fake" else lambda suffix: _real(request.getfixturevalue("clients"), suffix)
 
 
 @pytest.fixture
 def case(make: Callable[[str], Case]) -> Case:
-    """A standard queue."""
     return make("")
 
 
 @pytest.fixture
 def fifo(make: Callable[[str], Case]) -> Case:
-    """A FIFO queue."""
     return make(".fifo")
 
 

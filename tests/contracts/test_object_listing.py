@@ -26,14 +26,12 @@ class Case:
     put: Callable[[str], object]
 
     def keys(self, *, prefix: str = "", start_after: str = "") -> list[str]:
-        """All keys that are listed."""
         found = self.listing.pages(bucket=self.bucket, prefix=prefix, start_after=start_after)
         return [one.key for page in found for one in page]
 
 
 @pytest.fixture(params=["fake", pytest.param("s3", marks=pytest.mark.integration)])
 def case(request: pytest.FixtureRequest) -> Case:
-    """Both sides."""
     bucket = f"listing-{uuid.uuid4()}"
     if request.param == "fake":
         fake = FakeListing()

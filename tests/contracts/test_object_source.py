@@ -66,7 +66,6 @@ def case(request: pytest.FixtureRequest) -> Case:
 
 @pytest.fixture(params=["fake", pytest.param("s3", marks=pytest.mark.integration)])
 def versioned(request: pytest.FixtureRequest) -> Case:
-    """Each side in turn, with versions."""
     return _case(request, request.param, versioned=True)
 
 

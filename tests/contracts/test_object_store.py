@@ -51,7 +51,6 @@ class Case:
         )
 
     def start(self, key: str) -> str:
-        """Start a multipart upload."""
         return self.store.start_upload(bucket=self.bucket, key=key, content_type="text/csv", metadata=METADATA)
 
     def part(self, key: str, upload_id: str, number: int, content: bytes, sha256: str | None = None) -> UploadedPart:
@@ -69,7 +68,6 @@ class Case:
     def complete(
         self, key: str, upload_id: str, parts: list[UploadedPart], length: int = len(PARTS[0] + PARTS[1])
     ) -> str | None:
-        """Make an object of the parts."""
         return self.store.complete_upload_if_absent(
             bucket=self.bucket, key=key, upload_id=upload_id, parts=parts, content_length=length
         )
@@ -81,11 +79,9 @@ class Case:
         return self.complete(key, upload_id, parts, sum(map(len, contents)))
 
     def abort(self, key: str, upload_id: str) -> None:
-        """Remove an upload."""
         self.store.abort_upload(bucket=self.bucket, key=key, upload_id=upload_id)
 
     def read(self, key: str, version_id: str | None = None) -> bytes:
-        """Read an object in small steps."""
         body = self.store.open(bucket=self.bucket, key=key, version_id=version_id).body
         content = b"".join(iter(lambda: body.read(7), b""))
         body.close()
@@ -94,7 +90,6 @@ class Case:
 
 @pytest.fixture(params=["fake", pytest.param("s3", marks=pytest.mark.integration)])
 def kind(request: pytest.FixtureRequest) -> str:
-    """Which side."""
     return str(request.param)
 
 
@@ -112,13 +107,11 @@ def case_of(kind: str, request: pytest.FixtureRequest, *, versioned: bool) -> Ca
 
 @pytest.fixture
 def case(kind: str, request: pytest.FixtureRequest) -> Case:
-    """A plain bucket."""
     return case_of(kind, request, versioned=False)
 
 
 @pytest.fixture
 def versioned(kind: str, request: pytest.FixtureRequest) -> Case:
-    """A versioned bucket."""
     return case_of(kind, request, versioned=True)
 
 

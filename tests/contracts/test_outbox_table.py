@@ -60,12 +60,10 @@ class Case:
 
     @property
     def requests(self) -> DynamoDbOutbox | FakeOutboxTable:
-        """The requests behind the claims on items."""
         assert isinstance(self.table, DynamoDbOutbox | FakeOutboxTable)
         return self.table
 
     def row(self, key: str) -> OutboxRow | None:
-        """A row as it is."""
         return self.table.rows([key]).get(key)
 
 
@@ -73,13 +71,11 @@ _numbers = itertools.count(1)
 
 
 def group_name() -> str:
-    """A group of its own."""
     return f"g-{next(_numbers)}-{uuid.uuid4().hex[:8]}"
 
 
 @pytest.fixture(scope="module")
 def fake() -> Case:
-    """The double."""
     table = FakeOutboxTable()
     return Case(table, table.groups.get, lambda: list(table.stream))
 
@@ -117,7 +113,6 @@ def real(clients: Clients) -> Case:
 
 
 def stream_records(clients: Clients, table: str) -> Iterator[dict[str, Any]]:
-    """Everything in a table's stream."""
     assert clients._session is not None
     streams = clients._session.client("dynamodbstreams", endpoint_url=clients.dynamodb.meta.endpoint_url)
     arn = clients.dynamodb.describe_table(TableName=table)["Table"]["LatestStreamArn"]
@@ -236,7 +231,6 @@ def test_a_missing_row_or_group_cannot_be_leased_or_settled(items: Case) -> None
 
 
 def sent(row: OutboxRow) -> OutboxRow:
-    """The row, sent."""
     return replace(row, state="SENT", body=None, attributes={}, owner=None, lease_until=0.0, ttl=99, sqs_message_id="s")
 
 
@@ -302,7 +296,6 @@ def leased(items: Case, *rows: OutboxRow, owner: str = "me") -> str:
 
 
 def two(group: str | None = None) -> tuple[OutboxRow, OutboxRow]:
-    """Two rows of a group."""
     group = group or group_name()
     return row_of(group), row_of(group)
 
@@ -344,7 +337,7 @@ def test_a_relay_that_lost_its_lease_cannot_advance_or_release_the_group(items: 
 
 
 @pytest.mark.parametrize("state, dropped", [("SENT", True), ("DISCARDED", True), ("PENDING", False)])
-def test_a_pending_row_cannot_be_removed_from_the_head_of_a_fifo_group(items: Case, state: Any, dropped: bool) -> None:  # noqa: FBT001 - a pytest parameter
+def test_a_pending_row_cannot_be_removed_from_the_head_of_a_fifo_group(items: Case, state: Any, dropped: bool) -> None:
     group = group_name()
     row = row_of(group, state=state)
     key = leased(items, row)

@@ -18,7 +18,6 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture
 def s3(clients: Clients) -> Mock:
-    """A client that counts its calls."""
     return Mock(wraps=clients.s3)
 
 

@@ -21,15 +21,12 @@ from claim_check.testing.queue import InMemoryQueues
 
 @dataclass
 class Case:
-    """A queue, and how time passes there."""
-
     queue: Any
     url: str
     now: Callable[[], float]
     pass_time: Callable[[float], None]
 
     def send(self, *bodies: str, group: str | None = None) -> None:
-        """Send messages."""
         fifo = self.url.endswith(".fifo")
         results = self.queue.send_batch(
             self.url,
@@ -46,7 +43,6 @@ class Case:
         assert all(result.sqs_message_id for result in results)
 
     def receive(self, count: int = 10, *, visibility: int = 30, attempt: str | None = None) -> list[Delivery]:
-        """Receive what there is."""
         found: list[Delivery] = self.queue.receive_batch(
             self.url, count=count, wait_seconds=0, visibility_seconds=visibility, attempt_id=attempt
         )
@@ -55,7 +51,6 @@ class Case:
 
 @pytest.fixture(params=["fake", pytest.param("sqs", marks=pytest.mark.integration)])
 def make(request: pytest.FixtureRequest) -> Callable[[str], Case]:
-    """Makes queues on one side."""
     if request.param == "fake":
         return _fake
     clients: Clients = request.getfixturevalue("clients")
@@ -64,13 +59,11 @@ def make(request: pytest.FixtureRequest) -> Callable[[str], Case]:
 
 @pytest.fixture
 def case(make: Callable[[str], Case]) -> Case:
-    """A standard queue."""
     return make("")
 
 
 @pytest.fixture
 def fifo(make: Callable[[str], Case]) -> Case:
-    """A FIFO queue."""
     return make(".fifo")
 
 

@@ -22,7 +22,6 @@ Make = Callable[[str], Checkpoint]
 
 @pytest.fixture(params=["fake", pytest.param("aws", marks=pytest.mark.integration)])
 def make(request: pytest.FixtureRequest) -> Make:
-    """Makes checkpoints by name."""
     if request.param == "fake":
         return lambda _: FakeCheckpoint()
     clients = request.getfixturevalue("clients")

@@ -52,6 +52,6 @@ def test_a_standby_may_be_a_replica_of_the_live_server(postgres_server, cleanup,
     folder = Path(parse_qs(urlsplit(standby.url).query)["host"][0])
     (folder / "data" / "standby.signal").touch()
     restart = [programs_folder() / "pg_ctl", "restart", "--wait", "--pgdata", "data", "--log", "data/log"]
-    subprocess.run(restart, user=server_user(), cwd=folder, check=True)  # noqa: S603 - the test server's own program
+    subprocess.run(restart, user=server_user(), cwd=folder, check=True)
 
     assert compare(standby.url, postgres_server.url) == "unknown"

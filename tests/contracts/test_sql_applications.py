@@ -36,14 +36,11 @@ class Base(DeclarativeBase):
 
 
 class Order(Base):
-    """A model of SQLAlchemy."""
-
     __tablename__ = "orders"
     id = sa.Column(sa.Text, primary_key=True)
 
 
 def large(name, content=b"%PDF"):
-    """An event whose payload is uploaded."""
     return event_of(name, group="g", payload=content, content_type="application/pdf", correlation_id=UNUSUAL_TEXT)
 
 

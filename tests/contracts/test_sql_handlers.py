@@ -37,8 +37,6 @@ def fail(connection: Any, _: Iterator[int]) -> list[int]:
 
 
 def within(enter: Callable[[Any], Any], *steps: Step) -> Step:
-    """Steps in a block."""
-
     def run(connection: Any, new: Iterator[int]) -> list[int]:
         with enter(connection):
             return [number for step in steps for number in step(connection, new)]
@@ -56,7 +54,6 @@ def in_a_thread(connection: Any, new: Iterator[int]) -> list[int]:
 
 
 def copy(connection: Any, new: Iterator[int]) -> list[int]:
-    """COPY."""
     with connection.cursor().copy("COPY written FROM STDIN") as rows:
         number = next(new)
         rows.write_row([number])
@@ -64,14 +61,11 @@ def copy(connection: Any, new: Iterator[int]) -> list[int]:
 
 
 def stop_reading(connection: Any, _: Iterator[int]) -> list[int]:
-    """Leave rows unread."""
     next(connection.cursor().stream("SELECT generate_series(1, 1000)"))
     return []
 
 
 def change(name: str, value: object) -> Step:
-    """Set an attribute."""
-
     def run(connection: Any, _: Iterator[int]) -> list[int]:
         setattr(connection, name, value)
         return []
@@ -80,7 +74,6 @@ def change(name: str, value: object) -> Step:
 
 
 def undo(connection: Any, _: Iterator[int]) -> list[int]:
-    """Roll back."""
     connection.rollback()
     return []
 
@@ -133,7 +126,7 @@ def test_a_randomly_generated_handler_commits_all_of_its_writes_or_none(database
     database.execute(b"CREATE TABLE written (number int)")
     new, states = count(), set()
     for seed in range(effort(2000, sample=100)):
-        random, written = Random(seed), list[int]()  # noqa: S311 - no secret
+        random, written = Random(seed), list[int]()
 
         def handle(message: Message, tx: Transaction, random: Random = random, written: list[int] = written) -> None:
             message.read()

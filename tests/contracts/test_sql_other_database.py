@@ -98,7 +98,6 @@ WAYS = [with_psycopg, with_sqlalchemy, with_asynchronous_psycopg, with_asyncpg, 
 
 @pytest.fixture
 def connections(monkeypatch):
-    """The connections that outboxes open."""
     opened = []
     connect = postgres._connect
 

@@ -31,7 +31,6 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture(scope="module", autouse=True)
 def orders(database: Database) -> None:
-    """The application's table."""
     database.execute(b"CREATE TABLE orders (id text PRIMARY KEY, position bigserial)")
 
 
@@ -139,10 +138,10 @@ def test_groups_keep_the_order_of_commits_with_several_writers_and_relays(
         database = Database(connect, dsql=True)
         request.addfinalizer(database.close)
     world = SqlWorld(database, fifo=True)
-    outbox, random, writing = world.outbox(), Random(1), threading.Event()  # noqa: S311 - no secret
+    outbox, random, writing = world.outbox(), Random(1), threading.Event()
     plan = [(f"o-{number}", f"g-{random.randrange(3)}", random.random() < 0.3) for number in range(90)]
 
-    def place(name: str, group: str, fails: bool) -> None:  # noqa: FBT001 - of the plan
+    def place(name: str, group: str, fails: bool) -> None:
         try:
             with suppress(KeyError), outbox.transaction() as tx:
                 outbox.stage(event_of(name, group=group), tx)  # from now on, the others of the group wait

@@ -152,7 +152,6 @@ def test_the_guides_statement_timeout_replaces_the_librarys(url):
 
 
 def copy(connection, values=(1,)):
-    """Copy rows through a SQLAlchemy connection."""
     with connection.connection.cursor().copy("COPY written FROM STDIN") as rows:
         for value in values:
             rows.write_row([value])

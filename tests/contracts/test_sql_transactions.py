@@ -40,7 +40,6 @@ Handler = Callable[[Message, Transaction], object]
 
 @pytest.fixture(scope="module", autouse=True)
 def tables(database: Database) -> None:
-    """Tables of an application."""
     database.execute(
         b"CREATE TABLE upload (id text, bytes int, tenant text, UNIQUE (id) DEFERRABLE INITIALLY DEFERRED)"
     )
@@ -57,7 +56,6 @@ def world(database: Database) -> Iterator[Fakes]:
 
 
 def insert(message: Message, tx: Transaction) -> None:
-    """A row for each message."""
     tx.connection.execute("INSERT INTO upload VALUES (%s, %s)", (message.message_id, len(message.read())))
 
 
@@ -67,10 +65,7 @@ def insert_x(tx: Transaction) -> None:
 
 
 class Pipeline:
-    """Delivers one message to a handler."""
-
     def __init__(self, world: Fakes, database: Database) -> None:
-        """Consume from a world's queue."""
         self.world, self.database = world, database
         self.table = PostgresInbox(database)
 
@@ -83,7 +78,6 @@ class Pipeline:
 
     @property
     def row(self) -> tuple[str, int, str | None]:
-        """State, attempts and error of the message."""
         key = self.world.key(self.sent.envelope)
         found = self.table.rows([key])[key]
         return found.state, found.attempts, found.last_code
@@ -91,7 +85,6 @@ class Pipeline:
 
 @pytest.fixture
 def pipeline(world: Fakes, database: Database) -> Pipeline:
-    """A new pipeline."""
     return Pipeline(world, database)
 
 
@@ -319,7 +312,7 @@ def test_a_repeatable_read_transaction_is_retried_when_a_heartbeat_updates_its_i
 
 @pytest.mark.parametrize(
     "identity",
-    ["a\0b", "".join(map(chr, Random(1).choices(range(0x4E00, 0x9FFF), k=999)))],  # noqa: S311 - no secret
+    ["a\0b", "".join(map(chr, Random(1).choices(range(0x4E00, 0x9FFF), k=999)))],
     ids=["NUL", "too long for an index"],
 )
 def test_an_event_that_postgresql_cannot_store_is_dead_lettered(pipeline: Pipeline, identity: str) -> None:

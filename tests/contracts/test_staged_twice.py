@@ -25,18 +25,15 @@ class DynamoDb:
     """A consumer, an outbox, and the rows of a handler."""
 
     def __init__(self):
-        """All are in one store."""
         self.outbox = InMemoryOutbox()
         self.world = Fakes()
         self.world.table.applied = self.outbox.writes
         self.options = {}
 
     def write(self, tx, name):
-        """Add a row."""
         tx.put(ROWS, {"id": name})
 
     def rows(self):
-        """Each committed write."""
         return sorted(write.key["id"] for write in self.outbox.writes if write.table == "rows")
 
     def deliver(self, handler):
@@ -46,19 +43,14 @@ class DynamoDb:
         return [code for _, code in self.world.dead_lettered()]
 
     def staged(self):
-        """The ids of the committed messages."""
         return sorted(message.message_id for message in self.outbox.staged)
 
     def warnings(self):
-        """The warnings in the log."""
         return [line.event for line in self.world.telemetry.lines if line.level == "warning"]
 
 
 class Postgres(DynamoDb):
-    """The same in PostgreSQL."""
-
     def __init__(self, database):
-        """Begin without rows."""
         super().__init__()
         with database.connection() as own:
             self.outbox = InMemoryOutbox(database=psycopg.conninfo.make_conninfo(own.info.dsn, host=own.info.host))
@@ -68,11 +60,9 @@ class Postgres(DynamoDb):
         database.execute(b"TRUNCATE booked, claim_check.inbox")
 
     def write(self, tx, name):
-        """Add a row."""
         tx.connection.execute("INSERT INTO booked VALUES (%s)", [name])
 
     def rows(self):
-        """Each committed write."""
         return sorted(name for (name,) in self.database.execute(b"TABLE booked"))
 
 

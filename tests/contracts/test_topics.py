@@ -37,10 +37,7 @@ MESSAGE = OutgoingMessage(
 
 
 class Answers(Clients):
-    """Clients with prepared answers."""
-
     def __init__(self, service: str) -> None:
-        """Prepare none."""
         session = boto3.Session(region_name=REGION, aws_access_key_id="x", aws_secret_access_key="x")
         super().__init__(session)
         self.stub = Stubber(self.client(service))
@@ -139,23 +136,19 @@ def test_a_destination_is_called_in_its_own_region(service, destination, monkeyp
 
 @pytest.fixture
 def name() -> str:
-    """A name of its own."""
     return f"fan-{uuid.uuid4().hex[:12]}"
 
 
 @pytest.fixture
 def queues(clients: Clients, name: str) -> list[str]:
-    """Two queues."""
     return [clients.sqs.create_queue(QueueName=f"{name}-{number}")["QueueUrl"] for number in range(2)]
 
 
 def arn_of(queue_url: str) -> str:
-    """The ARN of a queue."""
     return f"arn:aws:sqs:{REGION}:000000000000:{queue_url.rpartition('/')[2]}"
 
 
 def publish(clients: Clients, destination: str, name: str, events: list[Event]) -> None:
-    """Publish as an application does."""
     clients.s3.create_bucket(Bucket=name)
     settings = ProducerSettings(
         bucket=name, queue_url=destination, before_send_seconds=3600, max_message_bytes=256 * 1024

@@ -33,7 +33,6 @@ class Memory:
     """The inbox of the world, and what has been applied."""
 
     def __init__(self, world):
-        """Begin without rows."""
         self.world = world
         self.inbox = None
         self.table = Table("rows", partition_key="pk")
@@ -43,42 +42,32 @@ class Memory:
         tx.put(self.table, {"pk": str(uuid4()), "id": row.id, "amount": row.amount})
 
     def rows(self):
-        """ID and amount of each."""
         return sorted((item["id"], item["amount"]) for item in self.world.table.items(self.table.name))
 
 
 class DynamoDb(Memory):
-    """The same on the emulator."""
-
     def __init__(self, world, clients):
-        """Create the tables."""
         super().__init__(world)
         self.client = clients.dynamodb
         self.inbox = DynamoDbInbox(self.client, create_table(clients))
         self.table = Table(create_table(clients), partition_key="pk")
 
     def rows(self):
-        """ID and amount of each."""
         items = self.client.scan(TableName=self.table.name, ConsistentRead=True)["Items"]
         return sorted((int(item["id"]["N"]), int(item["amount"]["N"])) for item in items)
 
 
 class Postgres:
-    """The same in PostgreSQL."""
-
     def __init__(self, database):
-        """Empty the tables."""
         self.database = database
         self.inbox = PostgresInbox(database)
         database.execute(b"CREATE TABLE IF NOT EXISTS uploaded (id int, amount int)")
         database.execute(b"TRUNCATE uploaded, claim_check.inbox")
 
     def write(self, tx, row):
-        """Add a row."""
         tx.connection.execute("INSERT INTO uploaded VALUES (%s, %s)", [row.id, row.amount])
 
     def rows(self):
-        """ID and amount of each."""
         return sorted(self.database.execute(b"TABLE uploaded"))
 
 
@@ -105,7 +94,7 @@ class History(PartnerWorld):
 
     def __init__(self, folder, seed, *, versioned, make_store):
         """The first upload may be from before the option."""
-        self.random = Random(seed)  # noqa: S311 - no secret
+        self.random = Random(seed)
         super().__init__(folder, versioned=versioned, handler=self.load)
         self._tokens = iter(lambda: uuid4().hex[:24], None)  # DynamoDB remembers those of other histories
         self.store = make_store(self)
@@ -120,8 +109,6 @@ class History(PartnerWorld):
                 self.catch_up()
 
     def load(self, message, tx):
-        """The handler."""
-
         def save(rows, batch):
             for row in rows:
                 if row.amount < 0:
@@ -131,16 +118,13 @@ class History(PartnerWorld):
         tx.load(message.rows(Row), save, 2)
 
     def consumer(self, handler, **options):
-        """With the inbox of the store."""
         table = self.store.inbox and Crashing(self.store.inbox, self.faults)
         return super().consumer(handler, table=table, **options)
 
     def dlq(self, **options):
-        """Likewise."""
         return replace(super().dlq(**options), inbox=self.store.inbox or FakeInboxReader(self.table.rows))
 
     def step(self):
-        """Let one thing happen."""
         steps = [self.upload_any] * 3 + [self.deliver_some] * 3
         steps += [self.notify_again, self.crash, self.catch_up, self.redrive, self.redrive_with_checks]
         step = self.random.choice(steps)
@@ -159,7 +143,6 @@ class History(PartnerWorld):
             self.send_body(self.random.choice(self.notifications))
 
     def deliver_some(self):
-        """One invocation."""
         self.pass_time()
         with suppress(Crash, InfrastructureUnavailable):
             self.deliver(self.consumer(self.load, **self.options), count=self.random.randint(1, 3))

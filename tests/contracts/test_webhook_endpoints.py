@@ -25,13 +25,11 @@ WORKS = Answer("204", 204)
 
 @pytest.fixture(scope="module")
 def fake() -> InMemoryEndpoints:
-    """Without DynamoDB."""
     return InMemoryEndpoints()
 
 
 @pytest.fixture(scope="module")
 def real(clients: Clients) -> DynamoDbEndpoints:
-    """A new table."""
     table, keys = f"endpoints-{uuid.uuid4()}", {PARTITION_KEY: "HASH", SORT_KEY: "RANGE"}
     clients.dynamodb.create_table(
         TableName=table,

@@ -38,7 +38,7 @@ def test_the_example_stack_for_preexisting_aws_resources_deploys_and_processes_a
     # W3005: the CDK lets a function wait for its role and the role's policy; the first is implied by the reference.
     program = "import gc; gc.disable(); from cfnlint.runner import main; main()"
     lint = ["-c", program, "--template", str(template), "--ignore-checks", "W3005"]
-    linted = subprocess.run([sys.executable, *lint], capture_output=True, check=False, text=True)  # noqa: S603 - our own
+    linted = subprocess.run([sys.executable, *lint], capture_output=True, check=False, text=True)
     assert linted.stdout == ""
 
     for name in ("invoices", "invoices-dlq"):

@@ -96,7 +96,6 @@ WRITERS = {"ExcelOrders": excel, "ParquetOrders": parquet, "JsonOrders": array}
 
 @pytest.fixture(scope="module")
 def good():
-    """A valid file for each event type."""
     pictures = {"Pdf": pdf("tea", "milk"), "Scan": pdf("tea", "milk"), "Photo": photo()}
     return pictures | {event_type: write(ORDERS) for event_type, write in WRITERS.items()}
 
@@ -106,7 +105,7 @@ def libraries(tmp_path_factory):
     """A folder with the example's locked libraries, some of which `make setup` doesn't install."""
     folder = tmp_path_factory.mktemp("libraries")
     install = [find_uv_bin(), "pip", "install", "--quiet", "--python", sys.executable, "--target", folder]
-    subprocess.run([*install, "--require-hashes", "-r", EXAMPLE / "requirements.lock"], check=True)  # noqa: S603 - ours
+    subprocess.run([*install, "--require-hashes", "-r", EXAMPLE / "requirements.lock"], check=True)
     return folder
 
 

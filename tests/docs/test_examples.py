@@ -177,7 +177,6 @@ def test_the_email_example_reuses_its_idempotency_key_on_a_retry() -> None:
         """Fails once, after the mail left."""
 
         def send(self, text: str, *, idempotency_key: str) -> None:
-            """Send, then perhaps fail."""
             sent.append((text, idempotency_key))
             if len(sent) == 1:
                 raise TimeoutError
@@ -203,7 +202,6 @@ def test_the_slow_handler_example_stops_before_the_deadline_and_is_retried() -> 
 
 
 def archive() -> bytes:
-    """A small archive of two files."""
     content = io.BytesIO()
     with zipfile.ZipFile(content, "w") as file:
         file.writestr("a.txt", "a")
@@ -258,7 +256,7 @@ echo '{"upload": {"url": "https://s3/key?signature=SECRET", "headers": {"if-none
 def test_the_curl_client_prints_its_usage_without_arguments() -> None:
     command = ["bash", EXAMPLES / "uploads" / "upload_file.sh"]
 
-    result = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - our own example
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
 
     assert result.returncode == 2
     assert "API_URL FILE CONTENT_TYPE TENANT MESSAGE_ID" in result.stderr
@@ -269,7 +267,7 @@ def test_the_curl_client_keeps_credentials_out_of_its_command_line(tmp_path: Pat
     curl.write_text(CURL)
     curl.chmod(0o700)
     names = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
-    subprocess.run(  # noqa: S603 - our own example
+    subprocess.run(
         ["bash", EXAMPLES / "uploads" / "upload_file.sh", "https://api", __file__, "text/plain", TENANT, "id"],  # noqa: S607
         env=dict.fromkeys(names, "SECRET")
         | {"AWS_REGION": "eu-west-1", "SEEN": str(seen), "PATH": f"{tmp_path}:{os.environ['PATH']}"},

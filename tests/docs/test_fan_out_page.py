@@ -26,7 +26,6 @@ def function_of(aws: EmbeddedAws, consumer: str) -> tuple[str, dict[str, str]]:
 
 
 def results(aws: EmbeddedAws, variables: Mapping[str, str]) -> set[str]:
-    """What the handlers have written."""
     return {item["pk"]["S"] for item in aws.dynamodb.scan(TableName=variables["RESULTS_TABLE"])["Items"]}
 
 

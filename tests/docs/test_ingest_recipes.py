@@ -62,7 +62,7 @@ def test_the_filter_policy_delivers_only_the_ingests_bucket_and_prefix(tmp_path)
             ("shared-reports", "daily+reports/region%3Deu/d.csv"),
         ]
     ]
-    printed = subprocess.check_output(  # noqa: S603 - ours
+    printed = subprocess.check_output(
         [sys.executable, "-c", PUBLISH_IN_MOTO],
         input=json.dumps([attributes, records]).encode(),
         env=os.environ | {"AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "true"},

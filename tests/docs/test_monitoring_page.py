@@ -18,7 +18,7 @@ from tests.support.pages import EXAMPLES, ROOT, synthesize
 def test_sentry_gets_each_failure_with_its_own_tags_and_no_local_variables():
     command = [sys.executable, "-m", "tests.support.sentry_reports"]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("SENTRY_")}
-    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)  # noqa: S603 - ours
+    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     outcome = json.loads(done.stdout)
     errors = [(one["tags"]["messageId"], one["exception"]["values"][0]["value"]) for one in outcome["reports"]]

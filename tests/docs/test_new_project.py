@@ -31,7 +31,7 @@ def test_the_moto_example_passes_in_a_new_project(tmp_path):
             "AWS_ENDPOINT_URL": f"http://127.0.0.1:{emulator.getsockname()[1]}",
             "AWS_MAX_ATTEMPTS": "1",
         }
-        tested = subprocess.run(command, cwd=tmp_path, env=shell, capture_output=True, text=True, check=False)  # noqa: S603 - ours
+        tested = subprocess.run(command, cwd=tmp_path, env=shell, capture_output=True, text=True, check=False)
     assert "5 passed" in tested.stdout, tested.stdout
     assert tested.returncode == 0
 
@@ -42,7 +42,7 @@ def test_a_new_project_can_test_a_handler_that_reads_its_table_name_on_import(tm
     with (tmp_path / "invoices" / "handler.py").open("a") as handler:
         handler.write('INVOICES = Table(os.environ["INVOICES_TABLE"], partition_key="pk")\n')
     command = [sys.executable, "-m", "pytest", "test_invoices.py"]
-    tested = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)  # noqa: S603 - ours
+    tested = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert "2 passed" in tested.stdout, tested.stdout
 
 

@@ -25,7 +25,6 @@ _LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
 
 
 def broken(page: Path) -> Iterator[str]:
-    """Links of a page that lead nowhere."""
     for target in _LINK.findall(prose(page)):
         if target.startswith(("https://", "http://")):
             continue

@@ -78,7 +78,7 @@ def test_a_test_can_import_the_handler_with_the_conftest(tmp_path: Path) -> None
     shutil.copytree(EXAMPLES / "readme", tmp_path, dirs_exist_ok=True)
     (tmp_path / "test_handler.py").write_text("from sales.handler import handle\n\ndef test_it(): assert handle\n")
     command = [sys.executable, "-m", "pytest", "-q", "test_handler.py"]
-    done = subprocess.run(command, cwd=tmp_path, env={}, capture_output=True, text=True, check=False)  # noqa: S603 - our own
+    done = subprocess.run(command, cwd=tmp_path, env={}, capture_output=True, text=True, check=False)
     assert "1 passed" in done.stdout, done.stdout
 
 

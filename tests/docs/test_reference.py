@@ -43,7 +43,6 @@ def test_every_construct_is_documented(name: str) -> None:
 
 
 def subclasses(base: type[Any]) -> Iterator[type[Any]]:
-    """Every class below another."""
     for kind in base.__subclasses__():
         yield kind
         yield from subclasses(kind)

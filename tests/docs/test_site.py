@@ -25,15 +25,12 @@ CHARACTER_EM = 0.602
 
 
 class Quiet(SimpleHTTPRequestHandler):
-    """Serves files and logs nothing."""
-
     def log_message(self, *_: object) -> None:
         """Say nothing."""
 
 
 @pytest.fixture(scope="module")
 def site() -> Iterator[str]:
-    """The address of the site, built anew."""
     unpack()
     make("docs")
     server = ThreadingHTTPServer(("127.0.0.1", 0), partial(Quiet, directory=str(SITE)))

@@ -36,7 +36,7 @@ def test_a_new_projects_workflow_reports_the_findings_of_a_stack_in_a_stage(tmp_
     command = [ROOT / "node_modules" / ".bin" / "cdk", *shlex.split(arguments), "--app", app, "--no-notices"]
     offline = {"CDK_DISABLE_CLI_TELEMETRY": "true", "AWS_EC2_METADATA_DISABLED": "true"}
     variables = os.environ | embedded_aws.environment() | offline
-    done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)  # noqa: S603 - ours
+    done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)
     assert "a planted warning" in done.stdout + done.stderr
     assert "AwsSolutions-S1" in done.stdout + done.stderr
     assert done.returncode == 1

@@ -55,7 +55,7 @@ class Tutorial:
 
     def python(self, script: Path, *arguments: str, **variables: str) -> str:
         """Run a script as the reader does; returns what it printed, log lines left out."""
-        done = subprocess.run(  # noqa: S603 - our own script
+        done = subprocess.run(
             [sys.executable, str(script), *arguments],
             env=self.aws.process_environment() | variables,
             cwd=self.folder,
@@ -73,25 +73,21 @@ class Tutorial:
             return run_command(self.aws, *arguments)
         command = [sys.executable, *arguments] if program == "python" else ["bash", "-c", line]
         variables = self.aws.process_environment()
-        return subprocess.run(command, env=variables, cwd=self.folder, capture_output=True, text=True, check=False)  # noqa: S603 - our own page
+        return subprocess.run(command, env=variables, cwd=self.folder, capture_output=True, text=True, check=False)
 
     def file(self, name: str, content: bytes) -> str:
-        """Make a file."""
         (self.folder / name).write_bytes(content)
         return name
 
     @property
     def producer_environment(self) -> dict[str, str]:
-        """What a program needs to publish."""
         found: dict[str, str] = json.loads(next(text for name, text in self.outputs.items() if PRODUCER_OUTPUT in name))
         return found
 
     def rows(self) -> list[dict[str, Any]]:
-        """What the handler has written."""
         return self.aws.dynamodb.scan(TableName=self.outputs["TableName"])["Items"]
 
     def dead_letters(self) -> list[dict[str, Any]]:
-        """Reasons of all messages in the DLQ."""
         urls = self.aws.sqs.list_queues()["QueueUrls"]
         (url,) = [url for url in urls if "DeadLetterQueue" in url]
         messages = self.aws.sqs.receive_message(

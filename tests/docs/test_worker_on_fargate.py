@@ -69,7 +69,7 @@ def running(aws, log, arguments, variables, *, program=COMMAND):
     environment = aws.process_environment() | variables
     environment.pop("PYTHONUNBUFFERED", None)
     with log.open("w") as output:
-        process = subprocess.Popen([program, *arguments], cwd=EXAMPLE, env=environment, stdout=output)  # noqa: S603 - our own
+        process = subprocess.Popen([program, *arguments], cwd=EXAMPLE, env=environment, stdout=output)
     try:
         yield process
     finally:
@@ -121,7 +121,7 @@ def test_the_container_processes_messages_reports_metrics_and_stops(embedded_aws
 
     def is_healthy():
         line = check.replace(HEALTH_FILE, str(tmp_path / "healthy"))
-        return subprocess.run(["/bin/sh", "-c", line], capture_output=True, check=False).returncode == 0  # noqa: S603 - our own
+        return subprocess.run(["/bin/sh", "-c", line], capture_output=True, check=False).returncode == 0
 
     log = tmp_path / "log"
     assert not is_healthy()
@@ -203,7 +203,7 @@ def test_the_worker_script_handles_a_published_event_and_stops(embedded_aws, sta
 
     log = tmp_path / "log"
     with running(embedded_aws, log, ["scans.py"], output(WORKER_OUTPUT), program=sys.executable) as process:
-        subprocess.run(  # noqa: S603 - our own
+        subprocess.run(
             [sys.executable, EXAMPLES / "publishing" / "with_metrics.py"],
             env=embedded_aws.process_environment() | output(PRODUCER_OUTPUT),
             check=True,

@@ -76,7 +76,7 @@ def test_the_health_check_fails_if_the_health_file_is_missing_or_old(tmp_path, a
         path.touch()
         os.utime(path, (time.time() - age,) * 2)
     check = INSTRUCTIONS["HEALTHCHECK"].partition("CMD ")[2].replace("/dev/shm/healthy", str(path))  # noqa: S108 - the page's
-    done = subprocess.run(["/bin/sh", "-c", check], capture_output=True, check=False)  # noqa: S603 - our own line
+    done = subprocess.run(["/bin/sh", "-c", check], capture_output=True, check=False)
     assert (done.returncode == 0) == healthy
 
 

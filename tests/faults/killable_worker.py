@@ -68,7 +68,6 @@ class Calls:
 
     @contextmanager
     def around(self, name: str) -> Iterator[None]:
-        """What a call runs in."""
         with self._lock:
             number = next(self._numbers)
             self._say(name)
@@ -84,15 +83,11 @@ class Calls:
 
 
 class Counted:
-    """A service whose calls are counted."""
-
     def __init__(self, service: object, calls: Calls) -> None:
-        """Wrap a service."""
         self._service = service
         self._calls = calls
 
     def __getattr__(self, name: str) -> Any:
-        """A method of the service, counted."""
         method = getattr(self._service, name)
 
         def counted(*positional: object, **named: object) -> object:

@@ -46,7 +46,6 @@ class Accounts:
         tx.put(TABLE, self._key(account) | {"amount": before + amount}, condition=same)
 
     def balances(self):
-        """What is committed."""
         if self._database is not None:
             sums = b"SELECT account, sum(amount) FROM entry WHERE run = %s GROUP BY account"
             return dict(self._database.execute(sums, [self.run]))
@@ -76,8 +75,6 @@ def one_write_for_each_item(message, tx, accounts, size):
 
 
 def sums_of_each_batch(message, tx, accounts, size):
-    """Totals within a call."""
-
     def apply(deposits, tx):
         sums = Counter()
         for account, amount in deposits:
@@ -146,15 +143,11 @@ async def a_task_for_each_item(message, tx, accounts, size):
 
 @dataclass
 class Deposit:
-    """An item that can be changed."""
-
     account: str
     amount: int
 
 
 def changed_items(message, tx, accounts, size):
-    """The function changes its items."""
-
     def apply(deposits, tx):
         for deposit in deposits:
             amount, deposit.amount = deposit.amount, 0
@@ -171,7 +164,6 @@ def several_loads(message, tx, accounts, size):
 
 
 def catches_everything(message, tx, accounts, size):
-    """A careless handler."""
     try:
         one_write_for_each_item(message, tx, accounts, size)
     except Exception:  # noqa: BLE001 - its shape

@@ -79,7 +79,6 @@ class Drained:
 
     @property
     def counts(self):
-        """The sum of each metric."""
         counts = Counter()
         for line in self.log.splitlines():
             if line.startswith("{") and "_aws" in (fields := json.loads(line)):

@@ -57,7 +57,6 @@ class Story:
             self.world.job(inbox=False).run(remaining_seconds=REMAINING)
 
     def nothing_is_lost(self) -> None:
-        """Each message is somewhere, as it was."""
         found = self.world.everywhere()
         assert found.keys() == self.ids.keys()
         for identity, before in self.ids.items():

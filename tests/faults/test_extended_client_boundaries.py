@@ -40,7 +40,6 @@ class Path:
     """
 
     def __init__(self, *, fifo: bool = False) -> None:
-        """Nothing sent yet."""
         self.world = ForeignWorld(fifo=fifo)
         self.once: list[str] = []
         self.dead_lettered: set[str] = set()
@@ -96,7 +95,6 @@ class Path:
         self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
 
     def check(self) -> None:
-        """What there must be in the end."""
         effects = [write.key["pk"] for write in self.world.table.applied]
         assert sorted(effects) == sorted(f"{TENANT}#{one}" for one in self.once), "each effect exactly once"
         reasons = {code for _, code in self.world.dead_lettered()}
@@ -109,7 +107,6 @@ class Path:
 
 
 def a_pointer() -> Path:
-    """An offloaded message."""
     path = Path()
     path.world.offload()
     path.once = [identity_of("in/1")]
@@ -117,7 +114,6 @@ def a_pointer() -> Path:
 
 
 def a_wrapped_pointer() -> Path:
-    """The same behind SNS."""
     path = Path()
     path.world.store()
     mark = {ATTRIBUTE_PAYLOAD_SIZE: size(len(path.world.objects.content(FOREIGN_BUCKET, "in/1") or b""))}
@@ -127,7 +123,6 @@ def a_wrapped_pointer() -> Path:
 
 
 def an_inline_message() -> Path:
-    """A small one."""
     path = Path()
     path.once = [f"message-{path.world.send_body('hello')}"]
     return path
@@ -146,7 +141,6 @@ def a_batch() -> Path:
 
 
 def a_missing_payload() -> Path:
-    """Gone before it was read."""
     path = Path()
     path.world.offload()
     path.world.objects.delete(FOREIGN_BUCKET, "in/1")
@@ -221,7 +215,6 @@ PATHS: dict[str, Callable[[], Path]] = {
 
 @cache
 def passing(name: str) -> Path:
-    """A run in which nothing happens."""
     path = PATHS[name]()
     path.until_quiet()
     path.check()

@@ -76,7 +76,6 @@ def sent(world: Fakes, group: str, *names: str) -> dict[str, str]:
 
 
 def two_groups(world: Fakes) -> Path:
-    """Nothing goes wrong."""
     sent(world, "g-1", "a", "b", "c")
     sent(world, "g-2", "x", "y")
     return Path({"g-1": ["a", "b", "c"], "g-2": ["x", "y"]})
@@ -98,7 +97,6 @@ def head_fails_always(world: Fakes) -> Path:
 
 
 def poison_in_the_middle(world: Fakes) -> Path:
-    """It is dead-lettered at once."""
     ids = sent(world, "g-1", "a", "poison", "c")
     sent(world, "g-2", "x")
     return Path(
@@ -184,7 +182,6 @@ def in_one_batch(publisher: Producer, events: Sequence[Event]) -> None:
 
 
 def publish_one_by_one(_: Fakes) -> Path:
-    """A group and another."""
     return published({"g-1": ["a0", "a1", "a2"], "g-2": ["x0"]}, one_by_one)
 
 
@@ -281,7 +278,6 @@ class Run:
         self.world.deliver(consumer)
 
     def handle(self, message: Message, tx: Transaction) -> None:
-        """Do what the name says."""
         if message.message_id == "poison" and not self.mended:
             raise Unreadable
         if message.message_id == "fails" or (message.message_id == "once" and message.attempt == 1):
@@ -308,7 +304,6 @@ class Run:
         self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
 
     def check(self) -> None:
-        """What there must be in the end."""
         world, path = self.world, self.path
         applied = [write.key["pk"].partition("#")[2] for write in world.table.applied]
         for names in path.groups.values():
@@ -363,7 +358,6 @@ def boundaries(path: str) -> tuple[str, ...]:
 
 
 def checked(run: Run, note: str) -> None:
-    """Run to the end, and judge."""
     try:
         run.until_quiet()
         run.check()

@@ -35,7 +35,7 @@ PATIENCE_SECONDS = effort(1200, sample=300)
 
 def planned_calls(*, on_dynamodb):
     """The IDs of the events of each call: how it is sent, where its payload goes, and who rejects it."""
-    draw = random.Random(1)  # noqa: S311 - the same plan in every run
+    draw = random.Random(1)
 
     def name(way, number):
         place = draw.choice(["inline", "s3"])
@@ -84,7 +84,7 @@ def refuse_or_forward(endpoint, request):
 @contextmanager
 def running(command, **options):
     """No child outlives the block, not even one that hangs."""
-    with subprocess.Popen(command, start_new_session=True, **options) as process:  # noqa: S603 - our own
+    with subprocess.Popen(command, start_new_session=True, **options) as process:
         try:
             yield process
         finally:

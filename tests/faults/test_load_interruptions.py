@@ -54,7 +54,6 @@ class Interrupted:
     """An inbox table whose commit number ``at`` is interrupted. Its attribute ``commits`` counts them."""
 
     def __init__(self, table, at, how):
-        """Wrap a table."""
         self._table = table
         self._at = at
         self._how = how
@@ -63,7 +62,6 @@ class Interrupted:
         self.commits = 0
 
     def __getattr__(self, name):
-        """The other methods."""
         return getattr(self._table, name)
 
     def take(self, *arguments, **options):
@@ -118,7 +116,7 @@ def load(store, shape, deposits, sizes, *, at=None, how=None):
     [*(("dynamodb", shape) for shape in SHAPES), *(("postgres", shape) for shape in SHAPES + SQL_SHAPES)],
 )
 def test_a_load_interrupted_at_any_commit_gives_the_same_result(request, store, shape, seed):
-    random = Random(f"{seed} {store} {shape.__name__}")  # noqa: S311 - no secret
+    random = Random(f"{seed} {store} {shape.__name__}")
     store = request.getfixturevalue(store)
     deposits = [(random.choice("abcd"), random.randint(1, 999)) for _ in range(random.randint(8, 12))]
     expected = Counter()

@@ -31,7 +31,7 @@ def is_empty(pipeline, url):
 
 
 def test_a_file_is_loaded_exactly_once_by_workers_that_are_killed(embedded_aws, store_url, monkeypatch):
-    random = Random(32)  # noqa: S311 - no secret
+    random = Random(32)
     share = ROWS // KILLS
     with loading_pipeline(embedded_aws, store_url, monkeypatch) as pipeline:
         pipeline.publish(file_of(ROWS))

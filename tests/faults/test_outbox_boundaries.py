@@ -65,12 +65,10 @@ def late(world: OutboxWorld) -> None:
 
 
 def sweep(world: OutboxWorld) -> object:
-    """The schedule's turn."""
     return world.sweep()
 
 
 def deliver(world: OutboxWorld) -> object:
-    """The stream's turn."""
     return world.deliver()
 
 
@@ -158,11 +156,9 @@ class Chain:
         self.source.table.applied = _Forwarding(self.target.table)
 
     def handle(self, message: Message, tx: Transaction) -> None:
-        """Place an order, and stage its message."""
         place_order(self.target.outbox(), tx, message.message_id, content=message.read(), content_type="text/plain")
 
     def deliver(self) -> None:
-        """Deliver to a new process."""
         self.source.deliver(self.source.consumer(self.handle))
 
 
@@ -170,19 +166,16 @@ class _Forwarding(list[TableWrite]):
     """What an inbox commits, which is one table with the outbox's as far as transactions go."""
 
     def __init__(self, table: FakeOutboxTable) -> None:
-        """Forward to a table."""
         super().__init__()
         self._table = table
 
     def extend(self, writes: Iterable[TableWrite]) -> None:
-        """What one transaction commits."""
         committed = list(writes)
         super().extend(committed)
         self._table.apply(committed)
 
 
 def chain_boundaries() -> Iterator[object]:
-    """Every call of one delivery."""
     chain = Chain()
     chain.source.send(chain.source.envelope(b"an order", identity="o-1"))
     chain.source.faults.clear()

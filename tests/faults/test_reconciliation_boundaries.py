@@ -40,7 +40,6 @@ PLACES = pytest.mark.parametrize(
 
 
 def check(report: Report) -> None:
-    """Everything was counted once."""
     assert report.status == "finished"
     counted = {name: count for name, count in report.counts.items() if count and not name.endswith("_bytes")}
     assert counted == {"open": 2, "completed": 1, "unknown": 1, "pointers": 3, "dead_pointers": 1}

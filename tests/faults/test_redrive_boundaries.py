@@ -125,7 +125,6 @@ class Run:
 
     @property
     def world(self) -> DlqWorld:
-        """Where it happens."""
         return self.path.world
 
     def until_done(self) -> None:
@@ -156,7 +155,6 @@ class Run:
         return report.stopped is None and not report.not_deleted and not report.unseen
 
     def nothing_is_lost(self) -> None:
-        """Each event is somewhere."""
         world = self.world
         bodies = [one.message.body for url in (world.dlq_url, world.queue_url) for one in world.queue.messages(url)]
         if world.archive is not None:
@@ -190,7 +188,6 @@ class Run:
 
 
 def start(name: str) -> Run:
-    """Make the dead-lettered messages of a path."""
     make, fifo = PATHS[name]
     world = DlqWorld(fifo=fifo)
     path = make(world)
@@ -209,7 +206,6 @@ def boundaries(name: str) -> list[str]:
 
 
 def finish(run: Run, what: str) -> None:
-    """Repeat until done, and check."""
     try:
         run.until_done()
         run.check()

@@ -61,8 +61,6 @@ EFFECTS = b"""
 
 
 class Order(NamedTuple):
-    """An event in one pipeline."""
-
     pipeline: str
     number: int
 
@@ -80,10 +78,9 @@ class Order(NamedTuple):
     def payload(self):
         """Every third is the same in both pipelines."""
         seed = self.number if self.number % 3 == 0 else str(self.identity)
-        return Random(seed).randbytes(MIB + 200 * KIB if self.number % 23 == 3 else 2 * KIB)  # noqa: S311 - no secret
+        return Random(seed).randbytes(MIB + 200 * KIB if self.number % 23 == 3 else 2 * KIB)
 
     def event(self):
-        """What is published."""
         _, tenant, identity = self.identity
         reference = {"refused": int(self.refused)}
         return Event("Placed", tenant_id=tenant, message_id=identity, payload=self.payload, domain_ref=reference)
@@ -103,7 +100,6 @@ class RunningPipelines(SharedPipelines):
     """The pipelines with two workers and a relay each. What their processes print is in ``folder``."""
 
     def __init__(self, aws, url, folder):
-        """Create the resources, and start the processes."""
         super().__init__(aws, url)
         self.folder = folder
         self.published = []
@@ -138,7 +134,6 @@ class RunningPipelines(SharedPipelines):
         return start_process(pipeline_process.run, environment, self.folder / f"{pipeline}-{command[0]}.log", command)
 
     def close(self):
-        """Kill the processes, and close the connections."""
         self.workers.close()
         self.relays.close()
         self.network.close()
@@ -199,13 +194,11 @@ class RunningPipelines(SharedPipelines):
         assert command.exitcode == 0, (self.folder / f"{pipeline}-dlq.log").read_text()
 
     def settle(self):
-        """Wait until all messages are processed."""
         self.wait_for("empty queues", lambda: not any(queue.total for queue in self._source_queues()), interval=0.3)
         if self.database:
             self.database.execute(b"SELECT 1")
 
     def effects(self):
-        """All that the handlers have committed."""
         if self.database:
             return [Effect(*row) for row in self.database.execute(EFFECTS)]
         pages = self.aws.dynamodb.get_paginator("scan").paginate(TableName=self.effects_table, ConsistentRead=True)

@@ -39,14 +39,12 @@ AN_HOUR = 3600.0
 
 @pytest.fixture(scope="module")
 def aws() -> Iterator[EmbeddedAws]:
-    """An emulator of its own."""
     with EmbeddedAws() as started:
         yield started
 
 
 @pytest.fixture(scope="module")
 def clients(aws: EmbeddedAws) -> Clients:
-    """The library's own clients."""
     with pytest.MonkeyPatch.context() as patch:
         for name, value in aws.environment().items():
             patch.setenv(name, value)
@@ -97,7 +95,6 @@ def envelope(name: str, payload: Inline | Claim | None = None) -> Envelope:
 
 
 def check(place: Place, clients: Clients) -> None:
-    """What there must be in the end."""
     effects = clients.dynamodb.scan(TableName=place.documents, ConsistentRead=True)["Items"]
     assert {item["pk"]["S"]: item["times"]["N"] for item in effects} == {"claim": "1", "flaky": "1"}
     copies = clients.sqs.receive_message(QueueUrl=place.dlq_url, MaxNumberOfMessages=10, MessageAttributeNames=["All"])[

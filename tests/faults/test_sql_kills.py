@@ -74,7 +74,7 @@ def test_every_write_is_committed_once_despite_killed_workers_and_database_failu
     with closing(Processes([start] * WORKERS, seed=14)) as workers:
         often = (workers.kill_one, server.cut_a_connection)
         strikes = cycle((*often, server.crash, *often, server.fail_over, *often, *often))
-        random = Random(14)  # noqa: S311 - no secret
+        random = Random(14)
         until = time.monotonic() + PATIENCE_SECONDS
         calm = MESSAGES
         while left := waiting(queue):
@@ -92,7 +92,6 @@ def test_every_write_is_committed_once_despite_killed_workers_and_database_failu
 
 
 def body(number: int) -> str:
-    """A small event."""
     return encode(
         Envelope(
             message_id=str(number),

@@ -39,7 +39,6 @@ Watch: TypeAlias = Callable[[Faults], Database]
 
 @pytest.fixture(scope="module")
 def watch(database: Database) -> Iterator[Watch]:
-    """See `Watch`."""
     database.execute(b"CREATE TABLE documents (pk text)")
     database.execute(b"CREATE TABLE total (documents int)")
     database.execute(b"INSERT INTO total VALUES (0)")
@@ -88,19 +87,15 @@ class Rows(dict[str, InboxRow]):
     """The rows of an inbox; what is added is written."""
 
     def __init__(self, table: PostgresInbox) -> None:
-        """Read all."""
         self._table = table
         rows = [*table.open_rows(CONSUMER), *table.completed_rows(CONSUMER, after=0, before=EVER)]
         super().__init__({row.key: row for row in rows})
 
     def __setitem__(self, key: str, row: InboxRow) -> None:
-        """Write a new row."""
         assert self._table.replace(row, guard=None) is None
 
 
 class WatchedInbox(PostgresInbox):
-    """An inbox that looks like `InMemoryInbox`."""
-
     def __init__(self, database: Database, test: Database) -> None:
         """Begin empty; the calls of the test itself are not watched."""
         super().__init__(database)
@@ -115,7 +110,6 @@ class WatchedInbox(PostgresInbox):
 
     @property
     def rows(self) -> Any:
-        """All rows."""
         return Rows(PostgresInbox(self._test))
 
     @property
@@ -128,7 +122,6 @@ class WatchedInbox(PostgresInbox):
 
 @pytest.fixture(scope="module")
 def store(database: Database, watch: Watch) -> Store:
-    """Inboxes on a real server."""
     return lambda faults: WatchedInbox(watch(faults), database)
 
 
@@ -182,7 +175,7 @@ def publish(world: SqlWorld, watch: Watch) -> None:
 def test_orders_and_their_outbox_messages_stay_consistent_after_a_fault_at_any_statement(
     database: Database,
     watch: Watch,
-    fifo: bool,  # noqa: FBT001 - a parameter of the test
+    fifo: bool,
     error: BaseException,
 ) -> None:
     passing = SqlWorld(database, fifo=fifo)

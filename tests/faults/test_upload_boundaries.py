@@ -41,7 +41,6 @@ def confirmed_before(setup: UploadWorld) -> None:
 
 
 def uploaded_before(setup: UploadWorld) -> None:
-    """An earlier attempt had uploaded it."""
     setup.uploaded(declaration())
     setup.world.faults.calls.clear()
 

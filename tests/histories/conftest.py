@@ -16,7 +16,6 @@ def mode():
 
 @pytest.fixture
 def account(embedded_aws, monkeypatch, mode):
-    """An empty account on day 0."""
     account = Account(embedded_aws, monkeypatch, one_message=mode == ONE_MESSAGE)
     yield account
     assert not account.unknown_calls, "add these calls to the simulation"

@@ -51,7 +51,7 @@ def test_every_file_counts_once_and_no_conflict_costs_an_attempt(database, monke
     """Files are loaded whole or in batches, and share too little memory. Some are slow, or end a turn's connection."""
     monkeypatch.setattr(congestion, "MIN_TURN_SECONDS", 0.2)
     url = url_with_empty_stock(database)
-    random = Random(seed)  # noqa: S311 - no secret
+    random = Random(seed)
     files = [random.sample(range(20), 6) for _ in range(PROCESSES * FILES)]
     kinds = [random.sample(["load", "read", "slow", "kill", "skip", "lose", "plain", "plain"], 2) for _ in files]
     handle = handler_for(database, files, kinds)

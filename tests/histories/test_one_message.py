@@ -78,7 +78,7 @@ def test_a_message_that_always_hangs_is_dead_lettered_once_after_its_attempts(ac
 def test_fifo_groups_keep_their_order_through_failures_outages_and_timeouts(
     account, shop, monkeypatch, store_url, seed
 ):
-    random = Random(seed)  # noqa: S311 - no secret
+    random = Random(seed)
     hangs = Hangs(account, monkeypatch)
     names = [f"{group}-{number}" for number in range(5) for group in "abc"]
     faults = {name: random.sample(["bug", "outage", "hang"], random.randint(0, 3)) for name in names}

@@ -59,7 +59,6 @@ def _in_a_temporary_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
 
 @pytest.fixture
 def shop(once_for_all: OnceForAll) -> Iterator[Shop]:
-    """One pipeline, for orders."""
     with deployed(once_for_all, "shop", add_orders) as made:
         yield made
 

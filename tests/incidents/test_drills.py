@@ -217,7 +217,7 @@ def test_the_runbook_recovers_from_a_misspelled_handler_name(shop: Shop) -> None
 def worker(shop: Shop, command: str) -> Iterator[None]:
     """Run a worker with the handler of the shop, and stop it as a container is stopped."""
     arguments = shlex.split(command.replace("MODULE:FUNCTION", "shop:handle"))[1:]
-    with subprocess.Popen(  # noqa: S603 - our own
+    with subprocess.Popen(
         [sys.executable, "-m", "claim_check_ops", *arguments],
         cwd=Path(__file__).parent,
         env=shop.aws.process_environment(),

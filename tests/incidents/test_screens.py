@@ -63,7 +63,7 @@ def shop(large_shop: Shop) -> Shop:
 def test_no_word_is_split_across_lines_in_an_80_column_terminal(shop: Shop) -> None:
     def tmux(*arguments: str) -> str:
         command = ["tmux", "-S", "socket", "-f", os.devnull, "-u", *arguments]
-        return subprocess.check_output(command, env=shop.aws.process_environment(), text=True)  # noqa: S603 - ours
+        return subprocess.check_output(command, env=shop.aws.process_environment(), text=True)
 
     event = COMMANDS[3].split()[2]
     shop.publish(order(event, "cancelled", sensitive=True))
@@ -99,7 +99,6 @@ class Operator(Browser):
         return str(self.evaluate("document.body.innerText"))
 
     def choose(self, control: str, then: str, *, typed: str = "") -> str:
-        """Follow a link, or send a form."""
         self.tab_to(control)
         if typed:
             self.type(typed)

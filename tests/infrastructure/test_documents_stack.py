@@ -46,7 +46,6 @@ EXPLAINED_LINT: Final = {
 
 
 def documents_stack() -> DocumentsStack:
-    """The stack of the production environment."""
     app = cdk.App(context={**app_context(), ENVIRONMENT_CONTEXT: "production"})
     return DocumentsStack(app, "Documents", settings=Settings.from_context(app.node))
 
@@ -55,7 +54,6 @@ class Sample:
     """That stack, with its template and what cdk-nag says about it."""
 
     def __init__(self) -> None:
-        """Create the stack."""
         self.stack = documents_stack()
         self.template = Template.from_stack(self.stack)
         self.findings = findings(self.stack)
@@ -64,13 +62,11 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One for the module."""
     return Sample()
 
 
 @pytest.fixture(scope="module")
 def templates(production: Path) -> dict[str, Template]:
-    """The templates of the whole app."""
     files = sorted(production.glob("*.template.json"))
     return {file.name.partition(".")[0]: Template.from_string(file.read_text()) for file in files}
 
@@ -253,7 +249,7 @@ def test_cfn_lint_reports_nothing_unexpected(
         "--template",
         *files,
     ]
-    result = subprocess.run(command, capture_output=True, text=True, check=False, cwd=tmp_path)  # noqa: S603 - our own
+    result = subprocess.run(command, capture_output=True, text=True, check=False, cwd=tmp_path)
     found = [
         f"{match['Rule']['Id']} {match['Message']} at {'/'.join(map(str, match['Location']['Path'] or []))}"
         for match in json.loads(result.stdout or "[]")

@@ -46,7 +46,6 @@ def stacks(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, generate
 
 
 def of_type(resources: generate_costs.Resources, kind: str) -> list[dict]:
-    """The resources of a type."""
     return [resource for resource in resources.values() if resource["Type"] == kind]
 
 

@@ -128,7 +128,6 @@ class CanaryRun:
     """
 
     def __init__(self, documents: Deployment, uploads: DirectUploads, folder: Path) -> None:
-        """Prepare."""
         self.content, self.names = Canary(), Canary()
         self.places = Places(documents.aws)
         self._documents = documents
@@ -190,7 +189,6 @@ class CanaryRun:
         self._producer.publish(self._event(self.content.payload() + b"\xff\xfe", "text/csv"))
 
     def _fail_to_publish(self) -> None:
-        """Keep what the exceptions tell."""
         small, queue_url = self._made(max_payload_bytes=10), self._documents.producer.queue_url
         unreadable = self.content.payload() + b"\xff"
         for publisher, event in (
@@ -271,7 +269,6 @@ class CanaryRun:
         self._send(json.dumps(document | {"v": 99}))
 
     def _invoke(self) -> None:
-        """Through the producer function: taken, and refused."""
         base = {"tenantId": TENANT, "eventType": EVENT_TYPE, "contentType": PDF}
         payload = base64.b64encode(self.content.payload()).decode()
         for request in (
@@ -372,7 +369,6 @@ class CanaryRun:
         self.places.shown.append(sent.replace(self.names.token, "(name)"))
 
     def command(self, *arguments: str) -> str:
-        """What a command of ours shows."""
         done = run_command(self._documents.aws, *arguments)
         assert done.returncode in {0, 1}, done.stderr
         return done.stdout + done.stderr

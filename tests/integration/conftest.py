@@ -47,13 +47,11 @@ def documents(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> Deployment:
 
 @pytest.fixture(scope="module")
 def evidence(outputs_of: OutputsOf) -> Mapping[str, str]:
-    """The outputs of the evidence stack."""
     return outputs_of("evidence")
 
 
 @pytest.fixture(scope="module")
 def wallet(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> Deployment:
-    """The wallet pipeline, deployed."""
     return find_deployment(embedded_aws, [outputs_of("wallet")], table=WALLET_TABLE)
 
 
@@ -68,7 +66,6 @@ def blocking_assembly(once_for_all: OnceForAll) -> Path:
 
 @pytest.fixture(scope="module")
 def blocking(embedded_aws: EmbeddedAws, blocking_assembly: Path) -> Deployment:
-    """The same, deployed."""
     found = [stack.outputs for stack in deploy(embedded_aws, blocking_assembly).values()]
     return find_deployment(embedded_aws, found, table="OrdersTableName")
 

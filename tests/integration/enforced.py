@@ -114,12 +114,10 @@ class Function:
 
     @property
     def event_type(self) -> str:
-        """The events it is for."""
         return EVENT_TYPES[self.stack]
 
     @cached_property
     def consumer(self) -> ConsumerSettings:
-        """Settings of a consumer."""
         return ConsumerSettings.from_environment(self.variables)
 
     @property
@@ -150,12 +148,10 @@ class Function:
 
     @cached_property
     def session(self) -> Any:
-        """A session in its role."""
         return self.aws.session_as(self.role)
 
     @cached_property
     def clients(self) -> Clients:
-        """The library's clients, in its role."""
         return Clients(self.session)
 
     def configure(self, changed: Mapping[str, str]) -> None:
@@ -173,7 +169,6 @@ class Function:
     # --- Policies ---------------------------------------------------------------------------------------------------
 
     def policies(self) -> dict[str, Any]:
-        """Its role's policies, by name."""
         iam = self.aws.iam
         names = iam.list_role_policies(RoleName=self.role)["PolicyNames"]
         return {name: iam.get_role_policy(RoleName=self.role, PolicyName=name)["PolicyDocument"] for name in names}
@@ -291,7 +286,6 @@ def abort(function: Function) -> None:
 
 
 def content(function: Function) -> bytes:
-    """A payload that the function's handler understands."""
     if function.stack == "Orders":
         lines = [{"sku": "tea", "count": 1, "cents": 1}]
         order = {"tenantId": TENANT, "orderId": f"enforced-{uuid.uuid4().hex}", "customer": "c", "lines": lines}
@@ -310,7 +304,6 @@ def claim_of(function: Function, message_id: str, payload: bytes, tenant: str = 
 
 
 def envelope_of(function: Function, message_id: str, claim: Claim, tenant: str = TENANT) -> str:
-    """A message body."""
     envelope = Envelope(
         message_id=message_id,
         event_type=function.event_type,
@@ -324,7 +317,6 @@ def envelope_of(function: Function, message_id: str, claim: Claim, tenant: str =
 
 
 def record_of(function: Function, body: str, *, message_id: str = "", receipt_handle: str = "none") -> dict[str, Any]:
-    """A record as Lambda hands it over."""
     name = function.queue_url.rpartition("/")[2]
     return {
         "messageId": message_id or str(uuid.uuid4()),
@@ -467,7 +459,6 @@ def upload(function: Function, *, with_version: bool = True, tagged: bool = Fals
 
 
 def declaration(function: Function) -> dict[str, Any]:
-    """What a client declares."""
     return {
         "tenantId": TENANT,
         "eventType": function.event_type,

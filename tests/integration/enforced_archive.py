@@ -37,7 +37,6 @@ def archive(function: Function) -> None:
 
 
 def archive_again(function: Function) -> None:
-    """A dead-lettered message that is stored already."""
     identity = _bury(function)
     delivery = _received(function, identity)
     _archive(function).put(ArchivedMessage.of(delivery, now=time.time()))
@@ -45,7 +44,6 @@ def archive_again(function: Function) -> None:
 
 
 def count_stuck_work(function: Function) -> None:
-    """The open rows are looked at."""
     if invoke(function, {})["stuck"] is None:
         raise CaseFailed("the inbox was not looked at")
 
@@ -107,7 +105,6 @@ class ArchiveCalls(Calls):
         }
 
     def denied(self) -> dict[str, Call]:
-        """Everything that must not be let through."""
         return {
             **self._foreign_queue("its consumer's queue", self.consumer.queue_url),
             **self._foreign_queue("another queue", self.other.queue_url),

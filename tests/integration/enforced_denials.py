@@ -33,10 +33,7 @@ _GRANTED: Final = {
 
 
 class Caller:
-    """Clients of one session, made once."""
-
     def __init__(self, session: Any) -> None:
-        """Make them."""
         self.s3: S3Client = session.client("s3")
         self.sqs: SQSClient = session.client("sqs")
         self.dynamodb: DynamoDBClient = session.client("dynamodb")
@@ -99,7 +96,6 @@ class Calls:
 
     @property
     def consumes(self) -> bool:
-        """Whether it is a consumer."""
         return self.own.kind == "consumer"
 
     @property
@@ -140,7 +136,6 @@ class Calls:
     # --- Denied ---------------------------------------------------------------------------------------------------
 
     def denied(self) -> dict[str, Call]:
-        """Everything that must not be let through."""
         return {
             **self._foreign_queue("another queue", self.other.queue_url),
             **self._siblings(),

@@ -67,7 +67,6 @@ def ingest_failing(function: Function) -> None:
 
 
 def ingest_dead_lettering(function: Function) -> None:
-    """A message that is no notification."""
     answer = invoke(function, {"Records": [record_of(function, "no notification")]})
     if answer["batchItemFailures"]:
         raise CaseFailed("it was not dead-lettered")
@@ -175,7 +174,6 @@ class IngestCalls(Calls):
         return calls
 
     def denied(self) -> dict[str, Call]:
-        """Everything that must not be let through."""
         ingester = self.ingester
         found = {
             **self._foreign_queue("another queue", self.other.queue_url),

@@ -51,7 +51,6 @@ def place_again(function: Function) -> None:
 
 
 def relay(function: Function) -> None:
-    """Two messages of a group."""
     _sent(function, _staged(function, 2))
 
 
@@ -152,7 +151,6 @@ class RelayCalls(_OutboxCalls):
         return {**sends, **self._rows(), **query}
 
     def denied(self) -> dict[str, Call]:
-        """Everything that must not be let through."""
         calls = self._foreign_queue("its queue", self.own.queue_url)
         query = {} if self.own.kind == "outbox_sweep" else {"query the unsent rows": self._query}
         return {
@@ -181,7 +179,6 @@ class StagingCalls(_OutboxCalls):
         return {**granted, **self._rows()}
 
     def denied(self) -> dict[str, Call]:
-        """Everything that must not be let through."""
         payloads = self._objects("its payloads", self.own.bucket, key_of(event_type=self.own.event_type))
         return {
             **self._common(),

@@ -53,7 +53,6 @@ def delete_completed(function: Function) -> None:
 
 
 def _run(function: Function, prefix: str, **settings: str) -> dict[str, Any]:
-    """Reconcile the objects of a prefix."""
     function.aws.dynamodb.delete_item(
         TableName=function.variables["CLAIM_CHECK_RECONCILER_TABLE"],
         Key={PARTITION_KEY: {"S": function.variables["CLAIM_CHECK_RECONCILER_NAME"]}},
@@ -120,7 +119,6 @@ class ReconcilerCalls(Calls):
         }
 
     def denied(self) -> dict[str, Call]:
-        """Everything that must not be let through."""
         own = self.own.bucket
         state = self.own.variables["CLAIM_CHECK_RECONCILER_TABLE"]
         return {

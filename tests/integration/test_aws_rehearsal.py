@@ -102,7 +102,7 @@ def resources(aws):
 @contextmanager
 def started(aws, *variables, **environment):
     """Start the command in a process group of its own, as a shell does. It can reach only the emulator."""
-    with subprocess.Popen(  # noqa: S603 - our own
+    with subprocess.Popen(
         ["make", "--assume-old=setup", "test-aws", *variables],  # noqa: S607 - from the PATH
         cwd=ROOT,
         env=CdkCli(aws, ROOT).environment() | environment,

@@ -56,7 +56,7 @@ def aws(request):
 
 
 def run(command, variables):
-    subprocess.run(command, env=variables | {"PATH": os.environ["PATH"]}, check=True)  # noqa: S603 - ours
+    subprocess.run(command, env=variables | {"PATH": os.environ["PATH"]}, check=True)
 
 
 @pytest.mark.parametrize("variable", CLIENTS)

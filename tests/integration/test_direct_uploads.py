@@ -51,7 +51,6 @@ class Client:
     declared: dict[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        """Declare a new event."""
         self.declared = declaration(
             self.content,
             tenant_id=TENANT,
@@ -62,12 +61,10 @@ class Client:
 
     @property
     def identity(self) -> str:
-        """Idempotency key of its event."""
         return f"upload:{self.declared['messageId']}"
 
     @property
     def key(self) -> str:
-        """Its object."""
         return object_keys.object_key(
             tenant_id=TENANT,
             event_type=EVIDENCE_FILED,
@@ -77,30 +74,24 @@ class Client:
 
     @property
     def place(self) -> dict[str, str]:
-        """Its object, for S3."""
         return {"Bucket": self.consumer.bucket, "Key": self.key}
 
     def grant(self) -> dict[str, Any]:
-        """Ask for a grant, and get one."""
         status, answer = self.uploads.call("/uploads", self.declared)
         assert status == 201, answer
         upload: dict[str, Any] = answer["upload"]
         return upload
 
     def put(self, content: bytes | None = None, **changed: str | None) -> int:
-        """Upload under a new grant."""
         return self.uploads.put(self.grant(), self.content if content is None else content, **changed)
 
     def confirm(self, **changed: object) -> tuple[int, Any]:
-        """Confirm."""
         return self.uploads.call("/events", {**self.declared, **changed})
 
     def tags(self) -> list[Any]:
-        """Tags of its object."""
         return list(self.aws.s3.get_object_tagging(**self.place)["TagSet"])  # type: ignore[arg-type]  # a dict
 
     def row(self) -> dict[str, Any] | None:
-        """The inbox row of its event."""
         key = inbox_key(consumer=self.consumer.consumer, tenant_id=TENANT, idempotency_key=self.identity)
         answer = self.aws.dynamodb.get_item(
             TableName=self.consumer.inbox_table, Key={PARTITION_KEY: {"S": key}}, ConsistentRead=True
@@ -108,8 +99,6 @@ class Client:
         return answer.get("Item")
 
     def await_processed(self) -> None:
-        """Wait until the handler is done."""
-
         def done() -> bool:
             row = self.row()
             return row is not None and row["state"]["S"] == "COMPLETED"
@@ -280,7 +269,7 @@ def _run(client: Client, tmp_path: Path, *command: str) -> dict[str, Any]:
     file = tmp_path / "report [final] {1}\\.pdf"
     file.write_bytes(client.content)
     arguments = {"FILE": str(file), "API": client.uploads.url, "ID": client.declared["messageId"]}
-    done = subprocess.run(  # noqa: S603 - our own examples
+    done = subprocess.run(
         [arguments.get(word, word) for word in command],
         env=client.aws.process_environment(os.environ),
         capture_output=True,
@@ -312,6 +301,6 @@ def test_documented_clients_upload_a_file_and_are_safe_to_rerun(
 def test_the_curl_client_says_why_a_request_was_rejected(client: Client) -> None:
     command = ["bash", str(EXAMPLES / "upload_file.sh"), client.uploads.url, __file__, "text/plain", "no tenant", "id"]
     environment = client.aws.process_environment(os.environ)
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)  # noqa: S603 - our own example
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert (done.returncode != 0, done.stdout) == (True, "")
     assert "tenantId" in done.stderr

@@ -43,23 +43,19 @@ class Replay:
 
     @property
     def archive_settings(self) -> dict[str, str]:
-        """Variables of the archive's function."""
         found = self.aws.lambda_.get_function_configuration(FunctionName=self.outputs["ArchiveFunctionName"])
         return dict(found["Environment"]["Variables"])
 
     @property
     def dlq_url(self) -> str:
-        """The DLQ."""
         return self.archive_settings["CLAIM_CHECK_DLQ_URL"]
 
     def set(self, name: str, value: str) -> None:
-        """Change a setting of the archive's function."""
         variables = self.archive_settings | {name: value}
         function = self.outputs["ArchiveFunctionName"]
         self.aws.lambda_.update_function_configuration(FunctionName=function, Environment={"Variables": variables})
 
     def run_archive(self) -> dict[str, Any]:
-        """One scheduled run."""
         answer = self.aws.lambda_.invoke(FunctionName=self.outputs["ArchiveFunctionName"], Payload=b"{}")
         report: dict[str, Any] = json.loads(answer["Payload"].read())
         assert not answer.get("FunctionError"), report
@@ -82,7 +78,6 @@ class Replay:
         return published.message_id
 
     def open_account(self, account: str) -> None:
-        """The fix."""
         self.aws.dynamodb.put_item(TableName=self.outputs["TableName"], Item={"pk": {"S": account}})
 
     def account(self, account: str) -> dict[str, int]:
@@ -99,7 +94,6 @@ class Replay:
         return {"visible": int(found[names[0]]), "hidden": int(found[names[1]])}
 
     def archive(self) -> S3DeadLetterArchive:
-        """The archive."""
         return S3DeadLetterArchive(self.aws.s3, self.outputs["ArchiveBucketName"])
 
     def dlq(self, *command: str) -> Any:
@@ -112,7 +106,6 @@ class Replay:
 
 @pytest.fixture(scope="module")
 def replay(embedded_aws: EmbeddedAws, tmp_path_factory: pytest.TempPathFactory) -> Replay:
-    """The example, deployed."""
     assembly = synthesize_project(REPLAY, tmp_path_factory.mktemp("assembly"), SHARED_BUILDS)
     (stack,) = deploy(embedded_aws, assembly).values()
     return Replay(embedded_aws, dict(stack.outputs), tmp_path_factory.mktemp("operator"))

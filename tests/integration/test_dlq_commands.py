@@ -117,7 +117,6 @@ class Dlq:
         return made
 
     def row(self, dead: Dead) -> InboxRow | None:
-        """The inbox's row of an event."""
         consumer = self.documents.consumer
         key = inbox_key(consumer=consumer.consumer, tenant_id=TENANT, idempotency_key=dead.message_id)
         answer = self.documents.aws.dynamodb.get_item(TableName=consumer.inbox_table, Key={PARTITION_KEY: {"S": key}})
@@ -129,25 +128,21 @@ class Dlq:
         return "Item" in self.documents.aws.dynamodb.get_item(TableName=self.documents.table, Key=key)
 
     def lose(self, dead: Dead) -> None:
-        """Remove a payload."""
         assert dead.claim is not None
         self.documents.aws.s3.delete_object(Bucket=dead.claim.bucket, Key=dead.claim.key)
 
 
 @pytest.fixture
 def dlq(documents: Deployment, tmp_path: Path) -> Dlq:
-    """A standard queue and its DLQ."""
     return Dlq(documents, tmp_path)
 
 
 @pytest.fixture
 def fifo(documents: Deployment, tmp_path: Path) -> Dlq:
-    """A FIFO queue and its DLQ."""
     return Dlq(documents, tmp_path, fifo=True)
 
 
 def tens(count: int) -> Iterator[range]:
-    """Numbers, ten at a time."""
     for start in range(0, count, 10):
         yield range(start, min(start + 10, count))
 
@@ -283,7 +278,7 @@ def test_documented_script_redrives_messages_with_one_reason(dlq: Dlq) -> None:
     dead = dlq.dead(3, queue=dlq.documents.consumer.queue_url.rpartition("/")[2], code=code)
     environment = dlq.documents.aws.process_environment() | {"PATH": f"{BIN}:{os.environ['PATH']}"}
     environment["XDG_STATE_HOME"] = str(dlq.folder)
-    done = subprocess.run(  # noqa: S603 - our own script
+    done = subprocess.run(
         ["bash", str(EXAMPLE), code, "--function", dlq.documents.consumer_function],  # noqa: S607
         capture_output=True, text=True, env=environment, check=False,
     )  # fmt: skip

@@ -157,7 +157,6 @@ class Operator:
     """Runs commands in a role, and records each request that IAM denies, even if the command goes on without it."""
 
     def __init__(self, shop, statements, denied):
-        """Create the role."""
         self._aws = shop.aws
         self.denied = denied
         role = str(uuid.uuid4())
@@ -172,7 +171,6 @@ class Operator:
         }
 
     def attempt(self, line, **variables):
-        """The finished command."""
         return run_command(self._aws, *shlex.split(line), **self._variables, **variables)
 
     def run(self, line, *, codes=(0,), **variables):

@@ -36,18 +36,13 @@ def publisher(documents: Deployment) -> Producer:
 
 @dataclass(frozen=True)
 class Pointer:
-    """A message that was not sent yet."""
-
     body: str
     message_id: str
     claim: Claim
 
 
 class Staging:
-    """Puts payloads without sending their messages."""
-
     def __init__(self, documents: Deployment) -> None:
-        """Stage for one pipeline."""
         self._documents = documents
         name = f"staging-{uuid.uuid4().hex}"
         self._queue_url = documents.aws.sqs.create_queue(QueueName=name)["QueueUrl"]
@@ -64,7 +59,6 @@ class Staging:
         return Pointer(message["Body"], published.message_id, published.payload)
 
     def overwrite(self, pointer: Pointer, content: bytes) -> None:
-        """Put other bytes in the payload's place."""
         claim = pointer.claim
         self._documents.aws.s3.put_object(
             Bucket=claim.bucket, Key=claim.key, Body=content, ContentType=claim.content_type

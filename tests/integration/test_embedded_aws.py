@@ -31,7 +31,6 @@ def assembly(embedded_aws: EmbeddedAws, tmp_path_factory: pytest.TempPathFactory
 
 @pytest.fixture(scope="module")
 def stack(embedded_aws: EmbeddedAws, assembly: Path) -> DeployedStack:
-    """The scratch stack, deployed with boto3."""
     return deploy_assembly(embedded_aws, assembly)["Scratch"]
 
 
@@ -65,7 +64,7 @@ def send(aws: EmbeddedAws, stack: DeployedStack, body: str) -> dict[str, Any]:
 
 def alive(pid: int) -> bool:
     """Whether a process runs; one that ended and was not yet collected does not."""
-    listed = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False)  # noqa: S603, S607 - any ps will do
+    listed = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False)  # noqa: S607 - any ps will do
     return listed.returncode == 0 and "Z" not in listed.stdout
 
 
@@ -104,7 +103,7 @@ def test_emulator_listens_on_loopback_only(embedded_aws: EmbeddedAws) -> None:
         pytest.skip("lsof is not installed")
     port = embedded_aws.endpoint_url.rpartition(":")[2]
     command = ["lsof", "-nP", "-a", "-p", str(embedded_aws.pid), "-iTCP", "-sTCP:LISTEN", "-Fn"]
-    fields = subprocess.check_output(command, text=True).splitlines()  # noqa: S603 - it only lists
+    fields = subprocess.check_output(command, text=True).splitlines()
     assert {field[1:] for field in fields if field.startswith("n")} == {f"127.0.0.1:{port}"}
 
 
@@ -152,7 +151,7 @@ def test_emulator_exits_when_its_parent_is_killed() -> None:
         "sys.stdin.read()\n"
     )
     ops = Path(__file__).resolve().parents[2] / "ops"
-    with subprocess.Popen(  # noqa: S603 - our own program
+    with subprocess.Popen(
         [sys.executable, "-c", program],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

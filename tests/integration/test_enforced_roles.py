@@ -77,7 +77,6 @@ def roles() -> ModuleType:
 
 @pytest.fixture(scope="module")
 def narrow(roles: ModuleType, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The test's own app, synthesized."""
     folder = tmp_path_factory.mktemp("narrow")
     run_app(roles.APPS[1], folder, flags() | LOCAL_CONTEXT)
     return folder
@@ -279,7 +278,6 @@ def root(aws: EmbeddedAws, functions: dict[str, Function]) -> Caller:
 
 
 def calls_of(functions: dict[str, Function], label: str) -> Calls:
-    """The calls of a function."""
     own = functions[label]
     if own.stack == enforced_ingest.STACK:
         return enforced_ingest.calls_of(functions, own)

@@ -65,7 +65,6 @@ class Shop:
     handled: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        """Create it."""
         self.clients, self.name = Clients(self.aws.session), f"erase-{uuid.uuid4().hex[:12]}"
         self.archive, self.webhooks = f"{self.name}-archive", f"{self.name}-webhooks"
         self.aws.s3.create_bucket(Bucket=self.name, ObjectLockEnabledForBucket=True)
@@ -96,7 +95,6 @@ class Shop:
         }
 
     def handle(self, message: Message, _: Transaction) -> None:
-        """Store derived data, or refuse the message."""
         self.handled.append(message.message_id)
         content = message.read()
         if b"refused" in content:
@@ -110,11 +108,9 @@ class Shop:
         )
 
     def states(self) -> list[str]:
-        """States of all inbox rows."""
         return sorted(item["state"]["S"] for item in self.aws.dynamodb.scan(TableName=self.tables[0])["Items"])
 
     def fill(self, *tenants: str) -> None:
-        """Put data of each tenant everywhere."""
         archive = wiring.dead_letter_job(
             DeadLetterSettings.from_environment(self.variables), clients=self.clients, runtime=Runtime()
         )
@@ -166,7 +162,6 @@ class Shop:
         return {place: text.lower().count(secret(tenant)) for place, text in found.items()}
 
     def erase(self, *arguments: str, code: int = 0) -> dict[str, Any]:
-        """The report of the command."""
         done = run_command(self.aws, "erase", *arguments, "--json", **self.variables)
         assert done.returncode == code, done.stdout + done.stderr
         assert "secret" not in done.stdout + done.stderr
@@ -175,7 +170,6 @@ class Shop:
 
 
 def secret(tenant: str) -> str:
-    """Personal data of a tenant."""
     return f"secret-of-{tenant}"
 
 
@@ -190,7 +184,6 @@ def event(tenant: str, name: str, *, sensitive: bool = False) -> Event:
 
 @pytest.fixture
 def shop(embedded_aws: EmbeddedAws) -> Iterator[Shop]:
-    """It has a worker."""
     made = Shop(embedded_aws)
     settings = ConsumerSettings.from_environment(made.variables)
     worker = wiring.worker(settings, handler=made.handle, clients=made.clients, runtime=Runtime())

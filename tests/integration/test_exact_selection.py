@@ -68,7 +68,7 @@ class Account(SharedPipelines):
     def __init__(self, aws, url, seed):
         """Create and fill them; without the URL of a database their tables are in DynamoDB."""
         super().__init__(aws, url)
-        self.random = random.Random(seed)  # noqa: S311 - a history, no secret
+        self.random = random.Random(seed)
         self.outcomes = {}
         for pipeline in PIPELINES:
             self._fill(pipeline)
@@ -102,8 +102,6 @@ class Account(SharedPipelines):
         self.consume(pipeline)
 
     def consume(self, pipeline):
-        """Process what is in its queue, once."""
-
         def handle(message, _tx):
             message.read()
             errors = {"refused": PermanentError(), "declined": Declined(), "retrying": RetryLater("", seconds=1)}
@@ -122,7 +120,6 @@ class Account(SharedPipelines):
         return patch.object(Redrive, "_wait", lambda *_: self.consume(pipeline))
 
     def stored(self):
-        """All rows, messages and objects."""
         found = {}
         inbox = wiring.inbox_table(self.table, self.clients)
         for pipeline in PIPELINES:

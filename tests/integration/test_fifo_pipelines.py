@@ -59,17 +59,14 @@ class Orders:
     """What the test does with the pipeline of orders."""
 
     def __init__(self, deployment: Deployment) -> None:
-        """Use a pipeline."""
         self.deployment = deployment
         self.publisher: Producer = producer(deployment.producer, clients=deployment.clients, runtime=Runtime())
 
     def add_article(self, name: str) -> None:
-        """Mend the cause."""
         key = {"pk": {"S": f"article#{name}"}, "sk": {"S": "-"}}
         self.deployment.aws.dynamodb.put_item(TableName=self.deployment.table, Item=key)
 
     def publish(self, customer: str, place: int, article: str) -> Published:
-        """Send an order."""
         return self.publisher.publish(
             Event.json(
                 {"customer": customer, "place": place, "article": article},
@@ -81,7 +78,6 @@ class Orders:
         )
 
     def booked(self, customer: str) -> list[dict[str, Any]]:
-        """A customer's orders."""
         answer = self.deployment.aws.dynamodb.query(
             TableName=self.deployment.table,
             KeyConditionExpression="pk = :pk",
@@ -91,7 +87,6 @@ class Orders:
         return [from_dynamodb(item) for item in answer["Items"]]
 
     def row(self, message_id: str) -> Any:
-        """The inbox row of an order."""
         key = inbox_key(consumer="orders", tenant_id=TENANT, idempotency_key=message_id)
         answer = self.deployment.aws.dynamodb.get_item(
             TableName=self.deployment.consumer.inbox_table, Key={PARTITION_KEY: {"S": key}}, ConsistentRead=True
@@ -104,7 +99,6 @@ class Orders:
         return row if row and row.state == "FAILED" else None
 
     def waiting(self) -> int:
-        """Messages in the queue, hidden ones too."""
         answer = self.deployment.aws.sqs.get_queue_attributes(
             QueueUrl=self.deployment.consumer.queue_url,
             AttributeNames=["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"],

@@ -84,7 +84,6 @@ class Account:
         )
 
     def settings(self, name="orders"):
-        """The settings of a consumer."""
         return ConsumerSettings.from_environment(self.consumers[name])
 
     def _producer(self, name):
@@ -97,7 +96,6 @@ class Account:
             producer.publish(one)
 
     def consume(self, name="orders"):
-        """Process one batch."""
         settings = self.settings(name)
         queue = wiring.polled_queue(settings, self.clients)
         consumer = wiring.consumer(settings, handler=handle, clients=self.clients, runtime=Runtime())
@@ -108,7 +106,6 @@ class Account:
         queue.delete_batch(settings.queue_url, [delivery.receipt_handle for delivery in batch])
 
     def send_staged(self):
-        """Run the relay once."""
         wiring.relay(self.relay, clients=self.clients).run(remaining_seconds=600)
 
     def put_row(self, name, state="COMPLETED", *, age=0, tenant="acme", **fields):
@@ -126,7 +123,6 @@ class Account:
         return done.stdout
 
     def find(self, options="--tenant acme --since 2h", code=0):
-        """The result of a search."""
         return json.loads(self.run(f"find {options} --json", code))
 
 

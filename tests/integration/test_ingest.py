@@ -31,13 +31,11 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture(scope="module")
 def ingests(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> list[IngestDeployment]:
-    """Both ingests, deployed."""
     return find_ingests(embedded_aws, [outputs_of("ingest")])
 
 
 @pytest.fixture(scope="module")
 def direct(ingests: list[IngestDeployment]) -> IngestDeployment:
-    """The one that S3 notifies."""
     return ingests[0]
 
 
@@ -68,7 +66,6 @@ def test_ingest_scenario_detects_a_missing_inventory_row(ingest_run: Ingest) -> 
 
 
 def record(where: IngestDeployment, key: str, *, name: str = "ObjectCreated:Put", **of_object: Any) -> dict[str, Any]:
-    """A record as S3 writes it."""
     return {
         "eventVersion": "2.1",
         "eventSource": "aws:s3",
@@ -96,13 +93,11 @@ def written(where: IngestDeployment, content: bytes, *, quietly: bool = True) ->
 
 
 def row_of(where: IngestDeployment, key: str) -> LedgerRow | None:
-    """The ledger's row."""
     ledger = DynamoDbLedger(where.aws.dynamodb, where.settings.ledger_table)
     return ledger.read(bucket=where.settings.bucket, key=key)
 
 
 def listed(where: IngestDeployment, key: str) -> Any:
-    """The handler's row."""
     answer = where.aws.dynamodb.get_item(TableName=where.table, Key={"pk": {"S": key}}, ConsistentRead=True)
     return answer.get("Item")
 
@@ -161,7 +156,7 @@ def test_shuffled_and_duplicated_events_leave_the_newest_version(direct: IngestD
         said.append(record(direct, key, **facts, **sequencer))
     newest = said[-1]["s3"]["object"]
     shuffled = [*said, *said]
-    random.Random(seed).shuffle(shuffled)  # noqa: S311 - repeatable on purpose
+    random.Random(seed).shuffle(shuffled)
     for one in shuffled:
         send(direct, {"Records": [one]})
 

@@ -44,7 +44,6 @@ class Ingest:
 
     @property
     def bucket(self) -> str:
-        """Its bucket."""
         return self.variables["CLAIM_CHECK_INGEST_BUCKET"]
 
     def put(self, key: str, content: bytes) -> None:
@@ -59,7 +58,6 @@ class Ingest:
         return result.exit_code, re.sub(r"Compared [\d,]+ objects?\n", "", result.output)
 
     def reconcile(self, *arguments: str) -> dict[str, Any]:
-        """Run a reconciliation; what it tells."""
         code, printed = self.run("reconcile", "--json", "--grace", "0", *arguments)
         assert code == 0, printed
         report: dict[str, Any] = json.loads(printed)
@@ -97,7 +95,6 @@ class Ingest:
         return ingester(settings, apply_put=put, apply_delete=delete, clients=self.clients, runtime=Runtime())
 
     def copies(self) -> dict[str, bytes]:
-        """What was applied."""
         items = self.clients.dynamodb.scan(TableName=self.variables[COPIES])["Items"]
         return {item["key"]["S"]: item["content"]["B"] for item in items}
 

@@ -34,7 +34,6 @@ PROXY = "http://proxy.test:3128"
 
 
 def result_of(aws, code, variables):
-    """Deploy a function, and invoke it."""
     content = io.BytesIO()
     with zipfile.ZipFile(content, "w") as archive:
         archive.writestr("handler.py", code)

@@ -41,7 +41,6 @@ class Project:
     """A new project, deployed, with the parts of ``local up`` around it."""
 
     def __init__(self, aws, folder):
-        """Deploy it."""
         self.aws = aws
         self.folder = folder
         self.package = folder / "invoices"
@@ -54,31 +53,26 @@ class Project:
         self.function = mapping["FunctionArn"].split(":")[6]
 
     def restore(self):
-        """Undo all edits."""
         shutil.rmtree(self.package)
         self.package.mkdir()
         for name, text in DEPLOYED.items():
             self.save(name, text)
 
     def save(self, name, text):
-        """Write a file of the handler's package."""
         (self.package / name).write_text(text)
 
     def send(self, *options):
-        """Send a new event, and wait."""
         order = self.folder / "order.json"
         order.write_text('[{"cost": 2.5}]')
         who = ("--tenant", "acme", "--type", "Placed")
         return run_command(self.aws, "send", str(order), *who, "--wait", "--json", *options, **self.producer)
 
     def code(self):
-        """The error code of a new event."""
         sent = self.send()
         assert sent.returncode == 1, sent.stderr
         return json.loads(sent.stdout)["files"][0]["state"]["code"]
 
     def invoke(self):
-        """The result of an empty batch."""
         return json.load(self.aws.lambda_.invoke(FunctionName=self.function, Payload='{"Records": []}')["Payload"])
 
 
@@ -177,7 +171,7 @@ def test_send_and_status_report_a_failing_handler_while_it_is_retried(project):
     project.save("handler.py", "def handle(message, tx):\n    return [][0]\n")
     command = [sys.executable, "-m", "claim_check_ops", "send", __file__, "--tenant=acme", "--type=Placed", "--wait"]
     variables = project.aws.process_environment()
-    with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, text=True) as sending:  # noqa: S603 - ours
+    with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, text=True) as sending:
         try:
             assert sending.stderr.readline().endswith("attempt failed, still waiting: IndexError at handler.py:2\n")
             assert "IndexError at handler.py:2" in run_command(project.aws, "status").stdout

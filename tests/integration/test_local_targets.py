@@ -40,7 +40,7 @@ def test_local_up_runs_a_stack_with_an_explicit_region_and_prints_a_cdk_warning_
     def send():
         Path("july.csv").write_text("invoice\n" + "1\n" * 1000)
         arguments = ["--local", "send", "july.csv", "--tenant", "t-1", "--type", "InvoicesUploaded", "--wait"]
-        subprocess.run([sys.executable, "-m", "claim_check_ops", *arguments], check=True)  # noqa: S603 - our own
+        subprocess.run([sys.executable, "-m", "claim_check_ops", *arguments], check=True)
 
     done = up(
         "from invoices_stack import InvoicesStack",

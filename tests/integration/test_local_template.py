@@ -23,6 +23,6 @@ def test_local_template_is_identical_to_that_of_plain_cdk_synth(embedded_aws, tm
     (tmp_path / "cdk.json").write_text('{"app": "python app.py"}', encoding="utf-8")
     cli = CdkCli(embedded_aws, tmp_path)
     command = [ROOT / "node_modules" / ".bin" / "cdk", "synth", "--quiet", "--no-notices"]
-    subprocess.run(command, cwd=tmp_path, env=cli.environment(), capture_output=True, check=True)  # noqa: S603 - our own
+    subprocess.run(command, cwd=tmp_path, env=cli.environment(), capture_output=True, check=True)
     ours, theirs = (folder / "Plain.template.json" for folder in (cli.synth(), tmp_path / "cdk.out"))
     assert json.loads(ours.read_bytes()) == json.loads(theirs.read_bytes())

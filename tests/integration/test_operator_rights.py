@@ -54,7 +54,6 @@ class Looked:
 
     @property
     def client(self) -> DynamoDBClient:
-        """DynamoDB in the role."""
         client: DynamoDBClient = self.aws.session_as(self.role).client("dynamodb")
         return client
 
@@ -65,7 +64,6 @@ class Looked:
 
 
 def template() -> dict[str, Any]:
-    """A table, and an operator's role."""
     stack = Stack(App(), "Inbox")
     inbox = InboxTable(stack, "Inbox", time_to_live=Duration.days(30))
     RemovalPolicies.of(stack).destroy()
@@ -157,7 +155,6 @@ def test_inbox_read_is_denied_when_its_dynamodb_action_is_removed_from_the_polic
 
 
 def without(policy: dict[str, Any], action: str) -> dict[str, Any]:
-    """A policy without one action."""
     statements = []
     for statement in policy["Statement"]:
         actions = statement["Action"] if isinstance(statement["Action"], list) else [statement["Action"]]
@@ -190,7 +187,6 @@ def test_the_operator_role_cannot_scan_query_or_modify_the_inbox_table(looked: L
 
 
 def refused(call: Callable[[], object]) -> bool:
-    """Whether IAM refuses it."""
     try:
         call()
     except ClientError as error:

@@ -29,13 +29,11 @@ from tests.integration.conftest import OutputsOf
 
 @pytest.fixture(scope="module")
 def orders(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> OrdersDeployment:
-    """The orders, deployed."""
     return find_orders(embedded_aws, [outputs_of("orders")])
 
 
 @pytest.fixture(scope="module")
 def table(orders: OrdersDeployment) -> DynamoDbOutbox:
-    """Its outbox."""
     return DynamoDbOutbox(orders.aws.dynamodb, orders.outbox, sleep=lambda _: None)
 
 
@@ -46,7 +44,6 @@ def test_orders_and_their_outbox_messages_are_committed_together(orders: OrdersD
 
 
 def order_of(name: str, *, customer: str) -> Order:
-    """An order."""
     return Order(
         tenantId=TENANT,
         orderId=name,
@@ -65,7 +62,6 @@ def place(orders: OrdersDeployment, order: Order) -> str:
 
 
 def sweep(orders: OrdersDeployment) -> dict[str, Any]:
-    """What the schedule does."""
     answer = orders.aws.lambda_.invoke(FunctionName=orders.sweep_function, Payload=b"{}")
     assert not answer.get("FunctionError")
     swept: dict[str, Any] = json.loads(answer["Payload"].read())

@@ -64,7 +64,6 @@ class Run:
     """A producer and a consumer with the settings of a default pipeline, whose handler writes one row."""
 
     def __init__(self, clients, work):
-        """Create the resources."""
         self.work = work
         self.later = 0
         self.pipeline = Pipeline.make(clients, next(names))
@@ -185,5 +184,5 @@ for seed in range(40):
 
 @pytest.mark.usefixtures("clients")
 def test_a_producer_logs_no_more_than_the_plan_assumes():
-    done = subprocess.run([sys.executable, "-c", PUBLISH], cwd=ROOT, capture_output=True, check=True)  # noqa: S603 - our own program
+    done = subprocess.run([sys.executable, "-c", PUBLISH], cwd=ROOT, capture_output=True, check=True)
     assert 0 < len(done.stdout) / 40 <= assumed.PUBLISH_LOG_BYTES

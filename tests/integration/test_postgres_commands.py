@@ -48,7 +48,6 @@ class Place:
     corrected: threading.Event = field(default_factory=threading.Event)
 
     def __post_init__(self) -> None:
-        """Create queues and bucket."""
         self.clients, name = Clients(self.aws.session), f"sql-{uuid.uuid4().hex[:12]}"
         dlq = self.aws.sqs.create_queue(QueueName=f"{name}-dlq")["QueueUrl"]
         policy = {"deadLetterTargetArn": get_queue(self.aws.sqs, dlq).arn, "maxReceiveCount": 9}
@@ -76,7 +75,6 @@ class Place:
         tx.connection.execute("INSERT INTO upload VALUES (%s)", [message.message_id])
 
     def publish(self, identity: str, *, refused: bool = False) -> None:
-        """Publish an event."""
         producer = wiring.producer(self.publishing, clients=self.clients, runtime=Runtime())
         producer.publish(event(identity, refused=refused))
 
@@ -102,7 +100,6 @@ class Place:
         return len(database(self.url).execute(b"SELECT id FROM upload WHERE id = %s", [identity]))
 
     def job(self) -> list[tuple[str | None, str, int, str | None]]:
-        """What an application finds out about `upload-1`."""
         return [row[:4] for row in database(self.url).execute(JOB)]
 
 
@@ -112,7 +109,6 @@ def event(identity: str, *, refused: bool = False) -> Event:
 
 @pytest.fixture(scope="module")
 def place(embedded_aws: EmbeddedAws, postgres_server: EmbeddedPostgres) -> Iterator[Place]:
-    """Its tables were made by the command."""
     name = f"test_{uuid.uuid4().hex}"
     with closing(database(postgres_server.url)) as server:
         server.execute(f"CREATE DATABASE {name}".encode())
@@ -199,7 +195,7 @@ def test_a_relay_process_sends_messages_until_a_signal(place: Place, tmp_path: P
     )
     command = [sys.executable, "-m", "claim_check_ops", "outbox", "relay", "--health-file", str(health)]
     variables = place.aws.process_environment() | place.variables
-    with subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True) as process:  # noqa: S603 - ours
+    with subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True) as process:
         wait_until(health.exists, what="the relay", interval=0.05)
         with outbox.transaction() as tx:
             outbox.stage(event("relayed"), tx)

@@ -44,7 +44,6 @@ class RecordedProducer:
     requests: Counter[str]
 
     def received(self) -> list[envelope.Envelope]:
-        """Messages in the queue, decoded."""
         found: list[envelope.Envelope] = []
         while messages := self.aws.sqs.receive_message(QueueUrl=self.queue_url, MaxNumberOfMessages=10).get("Messages"):
             found += [envelope.decode(message["Body"]) for message in messages]
@@ -53,7 +52,6 @@ class RecordedProducer:
 
 @pytest.fixture
 def world(embedded_aws: EmbeddedAws, monkeypatch: pytest.MonkeyPatch) -> RecordedProducer:
-    """Made anew for each test."""
     for name, value in embedded_aws.environment().items():
         monkeypatch.setenv(name, value)
     bucket = f"publishing-{uuid.uuid4()}"
@@ -129,14 +127,11 @@ def test_different_content_at_the_events_key_raises_payload_conflict(world: Reco
 
 @dataclass
 class Context:
-    """What Lambda tells a function."""
-
     aws_request_id: str = "request-1"
 
 
 @pytest.fixture
 def configured(world: RecordedProducer, monkeypatch: pytest.MonkeyPatch) -> Iterator[RecordedProducer]:
-    """The function's environment."""
     monkeypatch.setenv("CLAIM_CHECK_BUCKET", world.bucket)
     monkeypatch.setenv("CLAIM_CHECK_QUEUE_URL", world.queue_url)
     monkeypatch.setenv("CLAIM_CHECK_BEFORE_SEND_SECONDS", "3600")

@@ -40,18 +40,15 @@ class Stand:
 
     @property
     def variables(self) -> dict[str, str]:
-        """Settings of the deployed function."""
         answer = self.aws.lambda_.get_function_configuration(FunctionName=self.function)
         return dict(answer["Environment"]["Variables"])
 
     def put(self, name: str, **options: Any) -> str:
-        """An object of an event."""
         key = key_of(name)
         self.aws.s3.put_object(Bucket=self.bucket, Key=key, Body=name.encode(), IfNoneMatch="*", **options)
         return key
 
     def received(self, name: str, state: InboxState) -> None:
-        """A row of the pipeline's consumer."""
         row = InboxRow(
             key=inbox_key(consumer="documents", tenant_id=TENANT, idempotency_key=name),
             state=state,
@@ -77,7 +74,6 @@ class Stand:
             configure(FunctionName=self.function, Environment={"Variables": before})
 
     def invoke(self) -> dict[str, Any]:
-        """One tick."""
         answer: Any = self.aws.lambda_.invoke(FunctionName=self.function, Payload=b"{}")
         document: dict[str, Any] = json.loads(answer["Payload"].read())
         assert not answer.get("FunctionError"), document
@@ -90,7 +86,6 @@ class Stand:
 
 
 def key_of(name: str) -> str:
-    """Key of an event's object."""
     sha256 = hashlib.sha256(name.encode()).hexdigest()
     return object_key(tenant_id=TENANT, event_type="DocumentUploaded", idempotency_key=name, sha256=sha256)
 
@@ -114,7 +109,6 @@ CLASSES = {"young": 0, "open": 1, "completed": 1, "unknown": 1, "foreign": 1}
 
 
 def classes(report: Mapping[str, Any]) -> dict[str, int]:
-    """Payloads by class."""
     return {name: report[name] for name in CLASSES}
 
 

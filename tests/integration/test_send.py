@@ -25,9 +25,7 @@ WHO = ["--tenant", "t-1", "--type", "DocumentUploaded"]
 def run(documents: Deployment, *command: str, stdin: bytes = b"") -> subprocess.CompletedProcess[str]:
     """Run a command of ours as in the second shell of ``make local``."""
     environment = documents.aws.process_environment() | {"PATH": f"{BIN}:{os.environ['PATH']}"}
-    done = subprocess.run(  # noqa: S603 - our own commands
-        command, input=stdin, capture_output=True, env=environment, check=False
-    )
+    done = subprocess.run(command, input=stdin, capture_output=True, env=environment, check=False)
     text = subprocess.CompletedProcess(command, done.returncode, done.stdout.decode(), done.stderr.decode())
     assert "Traceback" not in text.stderr, text.stderr
     return text

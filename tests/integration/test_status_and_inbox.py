@@ -60,7 +60,6 @@ def row(documents: Deployment, message_id: str, state: str) -> dict[str, Any]:
 
 
 def who(documents: Deployment) -> tuple[str, str]:
-    """Options that name the consumer."""
     return "--consumer", documents.consumer.consumer
 
 
@@ -114,7 +113,6 @@ def test_consumer_must_be_named_if_there_are_several(documents: Deployment) -> N
 
 @contextmanager
 def configured(documents: Deployment, **settings: str) -> Iterator[None]:
-    """The consumer with other settings."""
     function, variables = documents.consumer_function, variables_of(documents.aws, documents.consumer_function)
     configure = documents.aws.lambda_.update_function_configuration
     configure(FunctionName=function, Environment={"Variables": variables | ConsumerSettings.to_environment(**settings)})

@@ -102,7 +102,6 @@ class TracedPipeline:
     """The resources of a pipeline and of an outbox, without functions."""
 
     def __init__(self, aws: EmbeddedAws) -> None:
-        """Create them."""
         self.name = f"traced-{uuid.uuid4().hex}"
         self.clients = Clients(aws.session)
         self.queue = SqsQueue(self.clients.sqs)
@@ -128,11 +127,9 @@ class TracedPipeline:
         )
 
     def publish(self, event: Event) -> None:
-        """Publish an event."""
         producer(self.producer, clients=self.clients, runtime=Runtime()).publish(event)
 
     def stage_and_relay(self, event: Event) -> None:
-        """Publish an event through the outbox."""
         settings = RelaySettings(
             name=self.name,
             table=self.name,
@@ -148,7 +145,6 @@ class TracedPipeline:
             assert relay(settings, clients=self.clients).run([key], remaining_seconds=60).sent == 1
 
     def receive(self, queue_url: str) -> list[Delivery]:
-        """Receive the message of a queue."""
         return self.queue.receive_batch(queue_url, count=10, wait_seconds=5, visibility_seconds=60, attempt_id=None)
 
     def consume(self, handler: Handler) -> None:
@@ -161,7 +157,6 @@ class TracedPipeline:
         assert self.queue.delete_batch(self.consumer.queue_url, [delivery.receipt_handle]) == []
 
     def redrive(self) -> None:
-        """Send the message in the DLQ back."""
         (dead,) = self.receive(self.consumer.dlq_url or "")
         copy = redriven_copy(dead, reason="HandlerFailed", run="run", now=time.time(), fifo=False)
         (sent,) = self.queue.send_batch(self.consumer.queue_url, [copy])
@@ -181,7 +176,7 @@ def span_of_a_caller(name: str = "request") -> Iterator[None]:
 def test_message_keeps_its_trace_through_dead_lettering_and_redrive(
     embedded_aws: EmbeddedAws,
     instrumented: Spans,
-    through_outbox: bool,  # noqa: FBT001 - a parameter
+    through_outbox: bool,
 ) -> None:
     """Also when it is dead-lettered and sent back."""
     pipeline = TracedPipeline(embedded_aws)

@@ -34,12 +34,10 @@ def verify(aws: EmbeddedAws, stack: str, *options: str) -> tuple[int, dict[str, 
 
 
 def found(document: Mapping[str, Any]) -> dict[str, str]:
-    """What was found, by what was sent."""
     return {one["sent"]: one["found"] for one in document["checks"]}
 
 
 def count(aws: EmbeddedAws, table: str) -> int:
-    """Rows of a handler's table."""
     return sum(page["Count"] for page in aws.dynamodb.get_paginator("scan").paginate(TableName=table, Select="COUNT"))
 
 

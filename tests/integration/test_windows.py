@@ -56,7 +56,6 @@ class Windows:
     """A pipeline without a function, and commands that find it by their environment variables."""
 
     def __init__(self, aws: EmbeddedAws, folder: Path) -> None:
-        """Create queues, bucket and inbox."""
         self.folder = folder
         self.sqs = aws.sqs
         self.dlq_url = aws.sqs.create_queue(QueueName="windows-dlq")["QueueUrl"]
@@ -77,7 +76,7 @@ class Windows:
     def started(self, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
         """A running command, which is killed at the end of the block."""
         command = [sys.executable, "-P", like_windows.__file__, "claim_check_ops", *arguments]
-        with subprocess.Popen(  # noqa: S603 - our own command
+        with subprocess.Popen(
             command, cwd=self.folder, env=self.variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
         ) as process:
             try:
@@ -86,14 +85,12 @@ class Windows:
                 process.kill()
 
     def run(self, *arguments: str, code: int = 0) -> str:
-        """What a command prints."""
         with self.started(*arguments) as process:
             printed = process.communicate()[0].decode("cp1252")
         assert process.returncode == code, printed
         return printed
 
     def dead_lettered(self) -> int:
-        """Messages in the dead-letter queue."""
         attributes = self.sqs.get_queue_attributes(QueueUrl=self.dlq_url, AttributeNames=["All"])["Attributes"]
         return int(attributes["ApproximateNumberOfMessages"])
 
@@ -105,7 +102,7 @@ def windows(embedded_aws: EmbeddedAws, tmp_path_factory: pytest.TempPathFactory)
 
 def test_every_command_prints_help_and_only_the_local_subcommands_import_the_emulator() -> None:
     command = [sys.executable, "-c", EVERY_HELP, like_windows.__file__]
-    done = subprocess.run(command, capture_output=True, encoding="cp1252", check=False)  # noqa: S603 - our own script
+    done = subprocess.run(command, capture_output=True, encoding="cp1252", check=False)
     assert done.returncode == 0, done.stderr
     for words in ("send", "dlq redrive", "local up"):
         assert f"Usage: claim-check {words} " in done.stdout

@@ -25,7 +25,6 @@ VISIBILITY = "6"
 
 @pytest.fixture
 def make(embedded_aws: EmbeddedAws, tmp_path: Path) -> Callable[..., Place]:
-    """Makes a place."""
     return lambda **options: Place(embedded_aws, Clients(embedded_aws.session), tmp_path, **options)
 
 
@@ -52,7 +51,6 @@ def lines(printed: str) -> list[dict[str, Any]]:
 
 
 def events(printed: str) -> Sequence[str]:
-    """What was logged."""
     return [str(line["message"]) for line in lines(printed) if "message" in line]
 
 

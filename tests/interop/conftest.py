@@ -16,5 +16,4 @@ def pipeline(embedded_aws: EmbeddedAws) -> Pipeline:
 
 @pytest.fixture
 def fifo(embedded_aws: EmbeddedAws) -> Pipeline:
-    """The same, FIFO."""
     return Pipeline(embedded_aws, fifo=True)

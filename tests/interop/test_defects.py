@@ -142,7 +142,7 @@ def test_a_copy_of_an_extended_client_message_is_a_duplicate(pipeline: Pipeline)
 
 
 @pytest.mark.parametrize("raw", [True, False])
-def test_sns_attributes_are_not_lost_and_filters_work(raw: bool, pipeline: Pipeline) -> None:  # noqa: FBT001 - a parameter of the test
+def test_sns_attributes_are_not_lost_and_filters_work(raw: bool, pipeline: Pipeline) -> None:
     """aspecto-io/sns-sqs-big-payload#46: there a filter policy finds no attributes once the payload is large."""
     topic = pipeline.topic(raw=raw, policy={"eventType": ["OrderCancelled"]})
     for kind in ("OrderPlaced", "OrderCancelled"):

@@ -22,7 +22,6 @@ PUBLISH = Path(__file__).parents[2] / "docs" / "examples" / "extended_client" / 
 
 
 def read_by_them(pipeline: Pipeline, **options: Any) -> list[dict[str, Any]]:
-    """What their SQS client receives."""
     asked = {"MaxNumberOfMessages": 10, "WaitTimeSeconds": 2, "MessageAttributeNames": ["All"], **options}
     messages: list[dict[str, Any]] = pipeline.sqs().receive_message(QueueUrl=pipeline.queue_url, **asked)["Messages"]
     return messages
@@ -40,8 +39,8 @@ def event(payload: bytes, content_type: str = "text/plain", **fields: Any) -> Ev
 @pytest.mark.parametrize("shaped", ["api", "lambda"])
 def test_we_read_an_offloaded_message_from_the_sqs_extended_client(
     content: str,
-    always: bool,  # noqa: FBT001 - parameters of the test
-    legacy: bool,  # noqa: FBT001 - a pytest parameter
+    always: bool,
+    legacy: bool,
     shaped: str,
     pipeline: Pipeline,
 ) -> None:
@@ -67,7 +66,7 @@ def test_we_read_an_inline_message_from_the_sqs_extended_client(shaped: str, pip
 @pytest.mark.parametrize("raw", [True, False])
 @pytest.mark.parametrize("legacy", [False, True])
 @pytest.mark.parametrize("content", [LARGE, SMALL])
-def test_we_read_a_message_from_the_sns_client(content: str, legacy: bool, raw: bool, pipeline: Pipeline) -> None:  # noqa: FBT001 - parameters of the test
+def test_we_read_a_message_from_the_sns_client(content: str, legacy: bool, raw: bool, pipeline: Pipeline) -> None:
     """awslabs/amazon-sqs-java-extended-client-lib#175: with and without raw delivery it is the same payload."""
     topic = pipeline.topic(raw=raw)
     pipeline.sns(legacy=legacy).publish(TopicArn=topic, Message=content)
@@ -187,7 +186,7 @@ def test_the_extended_client_reads_what_the_docs_example_publishes(pipeline: Pip
         "CLAIM_CHECK_QUEUE_URL": pipeline.queue_url,
         "CLAIM_CHECK_BEFORE_SEND_SECONDS": "3600",
     }
-    done = subprocess.run(  # noqa: S603 - our own example
+    done = subprocess.run(
         [sys.executable, str(PUBLISH), str(file), TENANT],
         env={**pipeline.aws.process_environment(), **settings},
         capture_output=True,

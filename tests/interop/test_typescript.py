@@ -46,7 +46,7 @@ def variables_of(pipeline, **settings):
 
 
 def node(pipeline, *arguments, text="", variables=None):
-    done = subprocess.run(  # noqa: S603 - our own program
+    done = subprocess.run(
         ["node", *arguments],  # noqa: S607 - as `make setup` finds it
         input=text,
         env=pipeline.aws.process_environment() | (variables or {}),
@@ -88,7 +88,6 @@ def errors(results):
 
 
 def taken(pipeline):
-    """Take all messages from the queue."""
     messages = []
     options = {"MaxNumberOfMessages": 10, "MessageAttributeNames": ["All"], "MessageSystemAttributeNames": ["All"]}
     while received := pipeline.aws.sqs.receive_message(QueueUrl=pipeline.queue_url, **options).get("Messages"):

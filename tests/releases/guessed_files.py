@@ -15,8 +15,6 @@ TABLE = Table("load-ledger", partition_key="pk", sort_key="sk")
 
 
 class File(NamedTuple):
-    """A file, and the arguments of ``rows()``."""
-
     text: str
     model: type | None
     max_rejects: int = 0

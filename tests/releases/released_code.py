@@ -58,7 +58,7 @@ for line in sys.stdin:
 def files_of(version, *paths):
     """A folder with some files of a release. Tests share it, so that its code is compiled once."""
     command = ["git", "archive", COMMITS[version], *paths]
-    archive = subprocess.run(command, cwd=PROJECT, capture_output=True, check=False)  # noqa: S603 - a fixed command
+    archive = subprocess.run(command, cwd=PROJECT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip(f"needs a clone with the commit {COMMITS[version]} of release {version}")
     folder = tempfile.mkdtemp(dir=os.environ["TMPDIR"])  # conftest.py removes it
@@ -103,7 +103,7 @@ class Releases:
         folder = _code_of(version)
         roots = os.pathsep.join(f"{folder}/{root}" for root in ("lambda_src", "ops"))
         with self._log(version).open("w") as log:
-            return subprocess.Popen(  # noqa: S603 - our own program
+            return subprocess.Popen(
                 [sys.executable, "-c", _RUN_PROGRAMS, folder],
                 cwd=self._folder,
                 env=self._aws.process_environment() | {"PYTHONPATH": roots},
@@ -114,7 +114,6 @@ class Releases:
             )
 
     def close(self):
-        """End the processes."""
         for process in self._processes.values():
             with process:
                 process.kill()

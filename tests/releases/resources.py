@@ -29,7 +29,6 @@ def stateful_resources(template: dict) -> dict[str, str]:
 
 
 def of_assembly(assembly: Path) -> dict[str, dict[str, str]]:
-    """Those of each stack, by its id."""
     return {
         file.name.removesuffix(".template.json"): stateful_resources(json.loads(file.read_text(encoding="utf-8")))
         for file in sorted(assembly.glob("*.template.json"))

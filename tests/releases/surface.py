@@ -207,5 +207,4 @@ def metrics(root: Path) -> set[str]:
 
 
 def targets(root: Path) -> set[str]:
-    """What `make help` lists."""
     return set(_TARGET.findall(_read(root / "Makefile")))

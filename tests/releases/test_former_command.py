@@ -72,7 +72,7 @@ def test_a_removed_option_fails_immediately_and_names_its_replacement(line, repl
 @pytest.mark.slow
 def test_the_0_1_entry_points_start_the_cli():
     for start in (["-m", "claim_check_ops.cli"], ["-c", "from claim_check_ops.cli import main; main()"]):
-        output = subprocess.check_output([sys.executable, *start, "--version"], text=True)  # noqa: S603 - our own command
+        output = subprocess.check_output([sys.executable, *start, "--version"], text=True)
         assert output.startswith("claim-check-sqs ")
 
 

@@ -619,7 +619,7 @@ def test_a_copied_0_1_construct_that_imports_a_removed_name_fails_with_a_fix():
 
 def test_importing_the_cdk_library_loads_no_compatibility_shims():
     program = "import sys; from claim_check_cdk import *; print([name for name in sys.modules if '.shims' in name])"
-    output = subprocess.check_output([sys.executable, "-W", "error", "-c", program], text=True)  # noqa: S603 - our own
+    output = subprocess.check_output([sys.executable, "-W", "error", "-c", program], text=True)
     assert output == "[]\n"
     assert "DlqArchive" not in [*library.__all__, *dir(library)]
 

@@ -142,7 +142,7 @@ except InvalidEvent as error:
     print(type(error).__name__, *(name for name in sys.modules if "_compat." in name and "claim_check" in name))
 """
     command = [sys.executable, "-W", "error", "-c", program]
-    assert subprocess.check_output(command, text=True).split() == ["InvalidEvent"]  # noqa: S603 - our own program
+    assert subprocess.check_output(command, text=True).split() == ["InvalidEvent"]
 
 
 def test_every_compat_hook_has_a_table_entry_and_vice_versa():
@@ -605,4 +605,4 @@ def test_the_old_path_of_a_moved_module_imports_the_same_module(former, current)
         f"import claim_check; {lookup}; import claim_check.{former} as old; "
         f"import claim_check.{current} as new; assert found is old is new"
     )
-    subprocess.run([sys.executable, "-Werror", "-c", program], check=True)  # noqa: S603 - ours
+    subprocess.run([sys.executable, "-Werror", "-c", program], check=True)

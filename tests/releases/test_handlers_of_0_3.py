@@ -19,8 +19,6 @@ CREDITED = Event.json({"cents": 500}, event_type="Credited", tenant_id="t-1", me
 
 
 class RepeatedFile(PermanentError):
-    """The file was counted before."""
-
     code = "RepeatedFile"
 
 

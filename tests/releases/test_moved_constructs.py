@@ -25,7 +25,7 @@ pytestmark = pytest.mark.slow
 
 def run_python(*arguments, cwd, **variables):
     command = [sys.executable, *arguments]
-    done = subprocess.run(command, cwd=cwd, env=os.environ | variables, capture_output=True, text=True, check=False)  # noqa: S603 - our own
+    done = subprocess.run(command, cwd=cwd, env=os.environ | variables, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done
 

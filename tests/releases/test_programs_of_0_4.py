@@ -23,8 +23,6 @@ ACCOUNTS = Table("accounts", partition_key="id")
 
 @dataclass
 class Account:
-    """A row of a file."""
-
     id: str
     balance: int
 

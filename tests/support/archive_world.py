@@ -28,24 +28,18 @@ REMAINING = 900.0
 
 
 class Broken(PermanentError):
-    """The handler is broken."""
-
     code = "Broken"
 
 
 def broken(message: Message, tx: Transaction) -> None:  # noqa: ARG001 - a handler's signature
-    """Dead-letter everything."""
     raise Broken
 
 
 @dataclass
 class ArchiveWorld(Fakes):
-    """A `Fakes` with an archive."""
-
     archive: FakeArchive = field(init=False)
 
     def __post_init__(self) -> None:
-        """Make the services."""
         super().__post_init__()
         self.archive = FakeArchive(faults=self.faults)
         self._attempts = itertools.count(1)

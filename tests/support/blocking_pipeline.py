@@ -17,7 +17,6 @@ class BlockingPipeline:
     """A pipeline with ``on_poison="block"``, and its operator."""
 
     def __init__(self, monkeypatch):
-        """Point the CLI at the fakes."""
         self.world = world = DlqWorld(fifo=True)
         self.settings = replace(world.dlq().settings, dlq_url=None)
         self.decoder = None
@@ -40,7 +39,6 @@ class BlockingPipeline:
         return self.world.consumer(handler, dead_letter=False, decoder=self.decoder, **rules)
 
     def fail(self, handler=broken):
-        """Make the next delivery."""
         self.world.pass_time()
         self.world.deliver(self.consumer(handler))
 
@@ -53,13 +51,11 @@ class BlockingPipeline:
         self.world.settle(lambda: self.consumer(self.record))
 
     def row(self):
-        """The only inbox row."""
         (row,) = self.world.table.rows.values()
         return row
 
     @property
     def variables(self):
-        """The consumer's environment."""
         return {
             "CLAIM_CHECK_CONSUMER": self.settings.consumer,
             "CLAIM_CHECK_BUCKET": self.settings.bucket,

@@ -40,7 +40,7 @@ _FONTS = f"""<?xml version="1.0"?><!DOCTYPE fontconfig SYSTEM "fonts.dtd">
 def make(target: str) -> None:
     """Make a target of the Makefile, also while make runs the tests."""
     outside = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL", "MFLAGS"}}
-    made = subprocess.run(["make", target], cwd=ROOT, env=outside, capture_output=True, text=True, check=False)  # noqa: S603, S607 - ours
+    made = subprocess.run(["make", target], cwd=ROOT, env=outside, capture_output=True, text=True, check=False)  # noqa: S607 - ours
     assert made.returncode == 0, made.stdout + made.stderr
 
 
@@ -60,26 +60,23 @@ def _unpack() -> Path:
     if not program.exists() or program.stat().st_mtime < (PACKED / "chromium.br").stat().st_ctime:
         UNPACKED.mkdir(exist_ok=True)
         for name in ("al2023.tar", "fonts.tar", "chromium"):
-            subprocess.run(["node", "-e", _UNPACK, PACKED / f"{name}.br", UNPACKED / name], check=True)  # noqa: S603, S607 - ours
+            subprocess.run(["node", "-e", _UNPACK, PACKED / f"{name}.br", UNPACKED / name], check=True)  # noqa: S607 - ours
         for name in ("al2023.tar", "fonts.tar"):
-            subprocess.run(["tar", "-xf", name], cwd=UNPACKED, check=True)  # noqa: S603, S607 - as above
+            subprocess.run(["tar", "-xf", name], cwd=UNPACKED, check=True)  # noqa: S607 - as above
         (UNPACKED / "fonts.conf").write_text(_FONTS, encoding="utf-8")
         program.chmod(0o755)
     return program
 
 
 class Browser:
-    """One page of a browser."""
-
     def __init__(self, profile: Path) -> None:
-        """Start it with an empty profile."""
         program = unpack()
         commands, self._commands = os.pipe()
         self._answers, answers = os.pipe()
         places = f'exec 3<&{commands} 4>&{answers}; exec "$@"'  # where the browser expects its pipes
         environment = os.environ | {"LD_LIBRARY_PATH": str(UNPACKED / "lib"), "FONTCONFIG_PATH": str(UNPACKED)}
         flags = [*_FLAGS, *_QUIET, "--remote-debugging-pipe", f"--user-data-dir={profile}"]
-        self._process = subprocess.Popen(  # noqa: S603 - ours
+        self._process = subprocess.Popen(
             ["bash", "-c", places, "-", program, *flags],  # noqa: S607 - ours
             env=environment,
             pass_fds=(commands, answers),
@@ -94,33 +91,27 @@ class Browser:
         self._session = self._call("Target.attachToTarget", targetId=page, flatten=True)["sessionId"]
 
     def __enter__(self) -> Self:
-        """Use it."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """End it."""
         os.close(self._commands)
         os.close(self._answers)
         self._process.terminate()
         self._process.wait()
 
     def open(self, address: str) -> None:
-        """Load a page."""
         self._call("Page.navigate", url=address)
         self.wait(f"location.href.startsWith({json.dumps(address)}) && document.readyState === 'complete'")
 
     def evaluate(self, expression: str) -> Any:
-        """The value of a JavaScript expression."""
         answer = self._call("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True)
         assert "exceptionDetails" not in answer, answer
         return answer["result"].get("value")
 
     def type(self, text: str) -> None:
-        """Type into what has the focus."""
         self._call("Input.insertText", text=text)
 
     def press_enter(self) -> None:
-        """Press the key."""
         for kind in ("rawKeyDown", "char", "keyUp"):
             self._call("Input.dispatchKeyEvent", type=kind, key="Enter", text="\r", windowsVirtualKeyCode=13)
 
@@ -140,7 +131,6 @@ class Browser:
         return [one["role"]["value"] for one in nodes if one["role"]["value"] in named and not one["name"]["value"]]
 
     def press_space(self) -> None:
-        """Press the key."""
         for kind in ("rawKeyDown", "keyUp"):
             self._call("Input.dispatchKeyEvent", type=kind, key=" ", windowsVirtualKeyCode=32)
 
@@ -155,7 +145,6 @@ class Browser:
         self.resize(1200, 640)
 
     def screenshot(self) -> bytes:
-        """What is on the screen, as PNG."""
         return base64.b64decode(self._call("Page.captureScreenshot")["data"])
 
     def wait(self, expression: str, meanwhile: Callable[[], None] = lambda: None) -> Any:

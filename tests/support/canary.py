@@ -30,7 +30,6 @@ class Canary:
     secrets: set[str] = field(default_factory=set)
 
     def __post_init__(self) -> None:
-        """The token is the first of them."""
         self.keep(self.token)
 
     def keep(self, *secrets: str) -> None:

@@ -43,10 +43,9 @@ class Processes:
         """Call each of the functions, which start a process."""
         self._starts = list(starts)
         self._running = [start() for start in self._starts]
-        self._random = Random(seed)  # noqa: S311 - no secret
+        self._random = Random(seed)
 
     def kill_one(self):
-        """Any of them, whatever it does."""
         self.check_running()
         index = self._random.randrange(len(self._running))
         self._running[index].kill()
@@ -58,7 +57,6 @@ class Processes:
         assert [process.exitcode for process in self._running] == [None] * len(self._running)
 
     def close(self):
-        """Kill all."""
         for process in self._running:
             process.kill()
             process.join()
@@ -68,7 +66,6 @@ class DatabaseFaults:
     """What can happen to the server of a database."""
 
     def __init__(self, database):
-        """Use connections of this database."""
         self._database = database
 
     def execute(self, statement):
@@ -82,7 +79,6 @@ class DatabaseFaults:
         return wait_until(attempt, what="the database", timeout=PATIENCE_SECONDS, interval=0.05)[0]
 
     def cut_a_connection(self):
-        """Any of them, whatever it does."""
         self.execute(b"SELECT pg_terminate_backend(pid) " + OTHERS + b" ORDER BY random() LIMIT 1")
 
     def crash(self):
@@ -118,7 +114,7 @@ class UnreliableNetwork(socketserver.ThreadingTCPServer):
         self.cuts = 0
         self._endpoint = urlsplit(endpoint_url)
         self._cuts_one_in = cuts_one_in
-        self._random = Random(seed)  # noqa: S311 - no secret
+        self._random = Random(seed)
         self._outage_ends = 0.0
         self._lock = threading.Lock()
         threading.Thread(target=self.serve_forever, daemon=True).start()
@@ -128,7 +124,6 @@ class UnreliableNetwork(socketserver.ThreadingTCPServer):
         self._outage_ends = time.monotonic() + 1.5
 
     def close(self):
-        """Accept no more connections."""
         self.shutdown()
         self.server_close()
 

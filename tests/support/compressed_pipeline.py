@@ -27,7 +27,6 @@ class CompressedPipeline:
     """Bucket, queues and inbox; a test delivers the messages itself."""
 
     def __init__(self, aws: EmbeddedAws) -> None:
-        """Create them."""
         self.aws = aws
         self.clients = Clients(aws.session)
         self.bucket = f"gzip-{uuid.uuid4().hex[:12]}"
@@ -49,7 +48,6 @@ class CompressedPipeline:
         )
 
     def publish(self, payload: Any = CONTENT, message_id: str = "doc-1", **variables: str) -> Claim:
-        """Publish an event."""
         settings = ProducerSettings.from_environment(self.variables | variables)
         producer = wiring.producer(settings, clients=self.clients, runtime=Runtime())
         claim = producer.publish(Event("Placed", tenant_id="acme", message_id=message_id, payload=payload)).payload
@@ -78,7 +76,6 @@ class CompressedPipeline:
         return {"Records": [record]}
 
     def deliver(self, handler: Handler) -> None:
-        """Give the next message to a handler."""
         settings = ConsumerSettings.from_environment(self.variables)
         consumer = wiring.consumer(settings, handler=handler, clients=self.clients, runtime=Runtime())
         assert consumer.handle_lambda(self.take(), remaining_seconds=120) == {"batchItemFailures": []}
@@ -100,5 +97,4 @@ class CompressedPipeline:
         return done.stdout
 
     def stored(self) -> list[int]:
-        """Sizes of all objects."""
         return [entry["Size"] for entry in self.aws.s3.list_objects_v2(Bucket=self.bucket).get("Contents", [])]

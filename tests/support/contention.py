@@ -68,7 +68,7 @@ class Process(Fakes):
             handler(message, tx, number, call)
 
         self.database = Database(connect)
-        jitter = Random(self.number).random  # noqa: S311 - no secret
+        jitter = Random(self.number).random
         self.function = self.consumer(
             handle, concurrency=10, table=PostgresInbox(self.database), random=jitter, **settings
         )

@@ -81,12 +81,10 @@ def identity(sent: Sent) -> str:
 
 
 def a_claim(world: Fakes) -> Expected:
-    """The happy path of a claim."""
     return Expected(once=[identity(world.send())])
 
 
 def inline(world: Fakes) -> Expected:
-    """The happy path of an inline payload."""
     return Expected(once=[identity(world.send(world.envelope(b"{}", inline=True)))])
 
 
@@ -111,7 +109,6 @@ def dead_lettering(world: Fakes) -> Expected:
 
 
 def missing(world: Fakes) -> Expected:
-    """A payload that is gone."""
     sent = world.send()
     claim = sent.envelope.payload
     assert isinstance(claim, Claim)
@@ -121,12 +118,10 @@ def missing(world: Fakes) -> Expected:
 
 
 def dead_lettering_unclaimed(world: Fakes) -> Expected:
-    """A message that is no envelope."""
     return Expected(dead_lettered={world.send_body("{"): {ErrorCode.INVALID_ENVELOPE}})
 
 
 def conflict(world: Fakes) -> Expected:
-    """Other content under a completed identity."""
     sent = world.send()
     world.deliver()
     world.faults.clear()
@@ -160,7 +155,6 @@ def contended_commit(world: Fakes) -> Expected:
 
 
 def batch(world: Fakes) -> Expected:
-    """Of everything something, in one batch."""
     once = [world.send(), world.send(world.envelope(b"{}", inline=True)), world.send()]
     world.send(once[0].envelope)
     bad = world.send_body("[]")
@@ -265,8 +259,6 @@ def event(name: str, content: bytes = b"bytes of a file", *, group: str | None =
 
 
 def publishing(*events: Event) -> Expected:
-    """Publish events one by one."""
-
     def publish(producer: Producer) -> None:
         for one in events:
             producer.publish(one)
@@ -275,12 +267,10 @@ def publishing(*events: Event) -> Expected:
 
 
 def publish_a_claim(_: Fakes) -> Expected:
-    """One payload, one pointer."""
     return publishing(event("e-1"))
 
 
 def publish_inline(_: Fakes) -> Expected:
-    """One message."""
     return publishing(event("e-1", b"{}"))
 
 
@@ -298,7 +288,6 @@ def publish_beside_an_aged_object(world: Fakes) -> Expected:
 
 
 def publish_in_parts(_: Fakes) -> Expected:
-    """A payload of three parts."""
     return publishing(event("e-1", LARGE))
 
 
@@ -340,7 +329,6 @@ def publish_a_batch(_: Fakes) -> Expected:
 
 
 def publish_groups(_: Fakes) -> Expected:
-    """Two groups of a FIFO queue."""
     return _batch_of([event(f"e-{n}", f"file {n}".encode(), group=f"g-{n % 2}") for n in range(4)])
 
 
@@ -449,7 +437,6 @@ class Run:
 
     @property
     def objects(self) -> int:
-        """Objects in the bucket."""
         return len(self.world.objects.keys(BUCKET))
 
     def _drain(self, handler: Handler) -> None:
@@ -484,7 +471,6 @@ class Run:
         self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
 
     def check(self) -> None:
-        """What there must be in the end."""
         world, expected = self.world, self.expected
         effects = [write.key["pk"] for write in world.table.applied]
         assert sorted(effects) == sorted(f"{TENANT}#{one}" for one in expected.once), "each effect exactly once"
@@ -524,7 +510,6 @@ def start(path: str, store: Store = InMemoryInbox) -> Run:
 
 @cache
 def passing(path: str, store: Store = InMemoryInbox) -> Run:
-    """A run in which nothing happens."""
     run = start(path, store)
     run.until_quiet()
     run.check()

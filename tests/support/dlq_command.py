@@ -23,7 +23,6 @@ class Command:
     """The command, whose dead-letter queue is one on fakes."""
 
     def __init__(self, world: DlqWorld, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        """Put the fakes in its place."""
         self.world, self.folder = world, folder
         self.archive_buckets: list[str | None] = []
         monkeypatch.setattr(DeadLetterQueue, "of", self._dlq)
@@ -34,7 +33,6 @@ class Command:
         return self.world.dlq()
 
     def run(self, *arguments: str, code: int = 0) -> Any:
-        """Run it."""
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         told = {
             "CLAIM_CHECK_CONSUMER": CONSUMER,

@@ -44,7 +44,6 @@ class BusyClock(ManualClock):
     """
 
     def __init__(self) -> None:
-        """Nothing happens yet."""
         super().__init__()
         self.meanwhile: Callable[[], object] = lambda: None
 
@@ -58,19 +57,16 @@ class DescribedQueues(QueueTags):
     """A client of SQS that describes the queues of a world."""
 
     def __init__(self, world: Fakes) -> None:
-        """Know the source queue and its DLQ."""
         self.world = world
         self.others: list[str] = []
 
     def get_queue_url(self, *, QueueName: str) -> dict[str, str]:  # noqa: N803 - boto3's name
-        """A queue by its name."""
         for url in (self.world.queue_url, self.world.dlq_url, *self.others):
             if url.rpartition("/")[2] == QueueName:
                 return {"QueueUrl": url}
         raise ClientError({"Error": {"Code": "AWS.SimpleQueueService.NonExistentQueue"}}, "GetQueueUrl")
 
     def get_queue_attributes(self, *, QueueUrl: str, AttributeNames: list[str]) -> dict[str, dict[str, str]]:  # noqa: N803, ARG002 - boto3's names
-        """A queue by its URL."""
         messages, now = self.world.queue.messages(QueueUrl), self.world.clock.now()
         hidden = sum(one.visible_at > now for one in messages)
         attributes = {
@@ -87,7 +83,6 @@ class DescribedQueues(QueueTags):
 
 
 def broken(_message: Message, _tx: Transaction) -> None:
-    """A handler of a broken deployment."""
     raise RuntimeError
 
 
@@ -126,7 +121,6 @@ class DlqWorld(Fakes):
         self.queue._move(self.queue._queue(self.queue_url), one, self.dlq_url)
 
     def put_dead(self, body: str, **attributes: str) -> str:
-        """Put any message right into the DLQ."""
         message = OutgoingMessage(
             body=body,
             attributes={name: MessageAttribute(data_type="String", value=value) for name, value in attributes.items()},
@@ -138,7 +132,6 @@ class DlqWorld(Fakes):
         return result.sqs_message_id
 
     def lose_payload(self, sent: Sent) -> None:
-        """Remove a payload behind everybody's back."""
         claim = sent.envelope.payload
         assert isinstance(claim, Claim)
         self.objects.delete(BUCKET, claim.key)

@@ -25,8 +25,6 @@ def table_rows(heading: str) -> list[list[str]]:
 
 
 class DocumentedPolicies:
-    """Reads the page for one deployment."""
-
     def __init__(self, resources: Mapping[str, Sequence[str]], grants: Mapping[str, list[dict]]) -> None:
         """``resources`` has the ARNs for a pattern of the page's words, and ``grants`` each method's statements."""
         self._resources = resources
@@ -56,7 +54,6 @@ class DocumentedPolicies:
         return [{"Effect": "Allow", "Action": row[0].strip("`"), "Resource": "*"} for row in table_rows(heading)]
 
     def to_find_the_deployment(self) -> list[dict]:
-        """What every command needs."""
         return [one for _, needs in table_rows("Find the deployment") for one in self._statements(needs, "*")]
 
     def _statements(self, text: str, resource: str) -> Iterator[dict]:

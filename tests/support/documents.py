@@ -15,7 +15,7 @@ from claim_check.limits import MIB
 
 
 def noise(size):
-    return random.Random(size).randbytes(size)  # noqa: S311 - test data
+    return random.Random(size).randbytes(size)
 
 
 @cache

@@ -52,16 +52,13 @@ class DropObjects(InMemoryObjects):
     """Also lists versions: as the library asks for them, and as a client of S3 does, with one key on each page."""
 
     def versions(self, *, bucket, key, most):
-        """The newest versions of an object."""
         with self.faults.around("versions"):
             return [stored.info for stored in reversed(self.objects.get((bucket, key), [])) if stored][:most]
 
     def get_paginator(self, _):
-        """That of ``list_object_versions``."""
         return self
 
     def paginate(self, **request):
-        """Its pages."""
         for (bucket, key), versions in sorted(self.objects.items()):
             if bucket == request["Bucket"] and key.startswith(request["Prefix"]):
                 yield {"Versions": [_entry(key, one.info, one is versions[-1]) for one in reversed(versions) if one]}
@@ -83,7 +80,6 @@ class DropWorld(Fakes):
     """A world whose consumers have `LOCATIONS`."""
 
     def __post_init__(self):
-        """Make the services."""
         super().__post_init__()
         self.objects = DropObjects(self.clock, faults=self.faults)
 
@@ -124,5 +120,4 @@ class DropWorld(Fakes):
         return [(item["key"], item["content"]) for item in self.table.items(FILES.name)]
 
     def reasons(self):
-        """The error codes in the dead-letter queue."""
         return [code for _, code in self.dead_lettered()]

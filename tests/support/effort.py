@@ -10,7 +10,6 @@ Case = TypeVar("Case")
 
 
 def effort(everything: int, *, sample: int) -> int:
-    """How many cases to run."""
     return everything if EVERYTHING else sample
 
 

@@ -11,7 +11,6 @@ from tests.support.pages import EXAMPLES
 
 
 def load(path: str) -> ModuleType:
-    """An example as a module."""
     spec = importlib.util.spec_from_file_location(f"example_{Path(path).stem}", EXAMPLES / path)
     assert spec is not None
     assert spec.loader is not None
@@ -21,5 +20,4 @@ def load(path: str) -> ModuleType:
 
 
 def kinds(template: dict[str, Any]) -> list[str]:
-    """Types of the resources."""
     return [resource["Type"] for resource in template["Resources"].values()]

@@ -30,8 +30,6 @@ SMALL = "a small order"
 
 @dataclass(frozen=True)
 class Seen:
-    """What the handler saw of a message."""
-
     content: str
     verified: bool
     message_id: str
@@ -54,7 +52,6 @@ class Pipeline:
     seen: list[Seen] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        """Make the resources."""
         self.name = f"interop-{uuid.uuid4().hex[:12]}"
         self.own, self.theirs = f"{self.name}-own", f"{self.name}-theirs"
         for bucket in (self.own, self.theirs):
@@ -91,14 +88,12 @@ class Pipeline:
     # --- Ours -------------------------------------------------------------------------------------------------------
 
     def producer(self, wire_format: WireFormat = "extended-client") -> Producer:
-        """Our producer, writing for those clients."""
         settings = ProducerSettings(
             bucket=self.own, queue_url=self.queue_url, before_send_seconds=3600, wire_format=wire_format
         )
         return producer(settings, clients=self.clients, runtime=Runtime(telemetry=RecordedTelemetry()))
 
     def consumer(self, *, allow_unverified: bool = True) -> Consumer:
-        """Our consumer, taking what those clients send."""
         settings = ConsumerSettings(
             consumer="interop",
             bucket=self.own,
@@ -145,7 +140,6 @@ class Pipeline:
         return sorted(failed)
 
     def dead_lettered(self) -> list[dict[str, Any]]:
-        """The messages in the DLQ."""
         found: Any = self.aws.sqs.receive_message(
             QueueUrl=self.dlq_url, MaxNumberOfMessages=10, MessageAttributeNames=["All"], VisibilityTimeout=0
         )
@@ -158,17 +152,14 @@ class Pipeline:
         return sorted(json.loads(value)["errorCode"] for value in values)
 
     def row(self, key: str) -> dict[str, Any]:
-        """An inbox row."""
         return dict(self.aws.dynamodb.get_item(TableName=self.name, Key={"pk": {"S": key}})["Item"])
 
     # --- Theirs -----------------------------------------------------------------------------------------------------
 
     def sqs(self, *, always: bool = False, legacy: bool = False) -> Any:
-        """The Python SQS Extended Client."""
         return sqs_client(self.aws, self.theirs, always=always, legacy=legacy)
 
     def sns(self, *, always: bool = False, legacy: bool = False) -> Any:
-        """The Python SNS Extended Client."""
         return sns_client(self.aws, self.theirs, always=always, legacy=legacy)
 
     def topic(self, *, raw: bool, policy: dict[str, Any] | None = None) -> str:
@@ -183,12 +174,10 @@ class Pipeline:
         return topic
 
     def keys(self, bucket: str) -> list[str]:
-        """Keys of the objects in a bucket."""
         return [item["Key"] for item in self.aws.s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
 
 
 def _record(message: dict[str, Any]) -> dict[str, Any]:
-    """A message as Lambda hands it over."""
     return {
         "messageId": message["MessageId"],
         "receiptHandle": message["ReceiptHandle"],

@@ -153,7 +153,6 @@ class Model:
         self.row_bug = bug if bug in OF_THE_ROW else ""
 
     def steps(self, state: State) -> Iterator[Step]:
-        """Everything that can happen next."""
         for place in sorted(state.hidden):
             yield f"{place} is visible again", state._replace(hidden=state.hidden - {place}), ""
         for place, row in enumerate(state.rows):
@@ -174,7 +173,6 @@ class Model:
             yield f"w{number} receives {batch}", received, ""
 
     def _batches(self, state: State) -> list[tuple[int, ...]]:
-        """Everything that a receive can return."""
         if self.bug == "queue-without-groups":
             return [state.queue[start:] for start in range(len(state.queue))]
         available = _before_hidden(state)

@@ -28,17 +28,14 @@ CONTENT = b"a payload of an old client, read in several pieces"
 
 
 def text(value: str) -> MessageAttribute:
-    """A String attribute."""
     return MessageAttribute(data_type="String", value=value)
 
 
 def size(value: object) -> MessageAttribute:
-    """The attribute that marks a pointer."""
     return MessageAttribute(data_type="Number", value=str(value))
 
 
 def pointer(key: str, *, bucket: str = FOREIGN_BUCKET, kind: str = POINTER_CLASS, **more: object) -> str:
-    """The body of an offloaded message."""
     return json.dumps([kind, {"s3BucketName": bucket, "s3Key": key, **more}])
 
 
@@ -72,7 +69,6 @@ class ForeignWorld(Fakes):
     foreign: ForeignMessages | None = FOREIGN
 
     def consumer(self, handler: Handler = documents, **options: Any) -> Consumer:
-        """A consumer that takes such messages."""
         return super().consumer(handler, **{"foreign": self.foreign, **options})
 
     def producer(self, wire_format: WireFormat = "extended-client", **options: Any) -> Producer:
@@ -110,6 +106,5 @@ class ForeignWorld(Fakes):
         return sent
 
     def row_of(self, identity: str, tenant_id: str = TENANT) -> InboxRow:
-        """The inbox row of an identity."""
         key = tables.inbox_key(consumer=CONSUMER, tenant_id=tenant_id, idempotency_key=identity)
         return self.table.rows[key]

@@ -55,7 +55,6 @@ def documents(message: Message, tx: Any) -> None:
 
 
 def chunks(message: Message) -> Iterator[bytes]:
-    """Read a payload in chunks of `CHUNK_BYTES`."""
     stream = message.open()
     return iter(lambda: stream.read(CHUNK_BYTES), b"")
 

@@ -14,7 +14,6 @@ class Misbehaving(Accepting):
     """Behaves as the path of a request says."""
 
     def answer(self, kind: str) -> None:
-        """Misbehave."""
         if kind == "early":
             self.send_error(413)
             return

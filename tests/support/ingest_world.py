@@ -36,7 +36,6 @@ SETTINGS: dict[str, Any] = {"name": "ingest", "bucket": BUCKET, "queue_url": QUE
 
 
 def apply_put(change: ObjectChange, stream: VerifiedStream | None, tx: Transaction) -> None:
-    """Keep a copy of the object."""
     content = None if stream is None else stream.read()
     tx.put(
         TARGET,
@@ -45,14 +44,11 @@ def apply_put(change: ObjectChange, stream: VerifiedStream | None, tx: Transacti
 
 
 def apply_delete(change: ObjectChange, tx: Transaction) -> None:
-    """Remove the copy."""
     tx.delete(TARGET, {"key": change.key.text})
 
 
 @dataclass
 class IngestWorld:
-    """Everything that an ingester meets."""
-
     versioned: bool = False
     faults: Faults = field(default_factory=Faults)
     clock: ManualClock = field(default_factory=ManualClock)
@@ -60,7 +56,6 @@ class IngestWorld:
     ids: Any = field(default_factory=lambda: itertools.count(1))
 
     def __post_init__(self) -> None:
-        """Make the services."""
         self.bucket = FakeBucket(self.clock, self.faults, versioned=self.versioned)
         self.ledger = InMemoryLedger(self.faults)
         self.checkpoint = FakeCheckpoint(self.faults)
@@ -77,7 +72,6 @@ class IngestWorld:
         objects: ObjectReader | None = None,
         **settings: Any,
     ) -> S3Ingester:
-        """An ingester."""
         fields = {**SETTINGS, "dlq_url": DLQ, "max_object_bytes": 10**6, "concurrency": 4, **settings}
         return S3Ingester(
             put,
@@ -90,7 +84,6 @@ class IngestWorld:
         )
 
     def reconciliation(self, *, dry_run: bool = False, **options: Any) -> LedgerReconciliation:
-        """A reconciliation of bucket and ledger."""
         return LedgerReconciliation(
             ReconciliationSettings(**{**SETTINGS, "rate": 10**6, **options}),
             listing=self.bucket,
@@ -133,7 +126,6 @@ class IngestWorld:
         )
 
     def handle(self, *records: Mapping[str, Any], ingester: S3Ingester | None = None) -> Outcome:
-        """Take one message with these records through."""
         return self.process(ingester or self.ingester(), self.delivery(*records))
 
     def synthetic(self) -> list[str]:

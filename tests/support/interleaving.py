@@ -25,8 +25,6 @@ Script = Sequence[int] | Random
 
 
 class Actor(threading.Thread):
-    """One actor."""
-
     def __init__(self, action: Callable[[], None]) -> None:
         """Prepare; it waits at once for its first turn."""
         super().__init__(daemon=True)
@@ -38,7 +36,6 @@ class Actor(threading.Thread):
         self.error: BaseException | None = None
 
     def run(self) -> None:
-        """Act."""
         self._turn.acquire()
         try:
             self._action()
@@ -114,7 +111,7 @@ def every_interleaving(run: Callable[[Script], Play]) -> int:
         run: Makes a new world, performs a script in it, and checks what came of it.
     """
     if not EVERYTHING:
-        return len({tuple(run(Random(seed)).choices) for seed in range(SAMPLE)})  # noqa: S311 - no secret
+        return len({tuple(run(Random(seed)).choices) for seed in range(SAMPLE)})
     script: list[int] | None = []
     number = 0
     while script is not None:

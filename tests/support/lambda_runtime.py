@@ -77,8 +77,6 @@ class _Requests(BaseHTTPRequestHandler):
 
 
 class RunningFunction:
-    """One execution environment."""
-
     def __init__(self, api: _RuntimeApi, process: subprocess.Popen[bytes], log: Path, arn: str, timeout: int) -> None:
         """``timeout`` is that of the function, in seconds."""
         self._api = api
@@ -149,7 +147,7 @@ def running_function(
         }
         # -S hides this environment's packages, and -B leaves the asset as it is: in Lambda it is read-only.
         command = [PYTHON, "-S", "-B", "-m", "awslambdaric", properties["Handler"]]
-        with subprocess.Popen(command, cwd=asset, env=environment, stdout=output, stderr=output) as process:  # noqa: S603 - fixed
+        with subprocess.Popen(command, cwd=asset, env=environment, stdout=output, stderr=output) as process:
             try:
                 arn = f"arn:aws:lambda:{region}:123456789012:function:{FUNCTION}"
                 yield RunningFunction(api, process, log, arn, properties["Timeout"])

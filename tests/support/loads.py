@@ -22,7 +22,6 @@ def orders(count):
 
 
 def file_of(count):
-    """The event with so many rows."""
     lines = ["id,region,amount", *(",".join(map(str, order)) for order in orders(count))]
     payload = "\n".join(lines).encode()
     return Event(EVENT_TYPE, tenant_id=TENANT, message_id="file", payload=payload, content_type="text/csv")
@@ -45,7 +44,6 @@ def load(message, tx, before_row=lambda _: None, size=None):
 
 
 def load_as_in_0_3(message, tx, before_row=lambda _: None):
-    """The same with a loop over ``tx.resumable``."""
     rows = tx.resumable(csv.DictReader(message.open_text()))
     for row in rows:
         before_row(rows.count)

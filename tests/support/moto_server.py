@@ -27,7 +27,6 @@ class Moto:
     """A running server that records its requests."""
 
     def __init__(self, url: str) -> None:
-        """Connect to it."""
         self._url = url
         self.variables = _KEYS | {"AWS_ENDPOINT_URL": url, "AWS_REGION": REGION}
         session = boto3.Session(*_KEYS.values(), region_name=REGION)
@@ -60,7 +59,6 @@ class MotoStack:
     """The buckets, queues and tables of a template, created in moto."""
 
     def __init__(self, moto: Moto, template: dict[str, Any]) -> None:
-        """Resources are created as they are needed."""
         self._moto = moto
         self._resources = template["Resources"]
         self._created: dict[str, str] = {}
@@ -115,7 +113,7 @@ def moto_server(folder: Path) -> Iterator[Moto]:
     environment = os.environ | {"MOTO_RECORDER_FILEPATH": str(folder / "recording")}
     with (
         log.open("w") as output,
-        subprocess.Popen(command, env=environment, stdout=output, stderr=output) as server,  # noqa: S603 - fixed
+        subprocess.Popen(command, env=environment, stdout=output, stderr=output) as server,
     ):
 
         def address() -> re.Match[str] | None:

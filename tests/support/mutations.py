@@ -86,7 +86,6 @@ def mutate_tree(rng: random.Random, tree: Any) -> Any:
 
 
 def mutate_text(rng: random.Random, text: str) -> str:
-    """Cut, double, flip or fill a text."""
     at = rng.randrange(len(text) + 1)
     kind = rng.randrange(6)
     if kind == 0:
@@ -114,7 +113,6 @@ def mutate_body(rng: random.Random, event: Any) -> Any:
 
 
 def mutate_raw_body(rng: random.Random, event: Any) -> Any:
-    """Change the text of one body."""
     record = rng.choice(event["Records"])
     record["body"] = mutate_text(rng, record["body"])
     return event
@@ -147,7 +145,6 @@ def effects_are_true(world: Fakes, envelopes: list[Envelope]) -> bool:
 
 
 def envelopes_of(records: list[Any]) -> list[Envelope]:
-    """Whatever envelopes the records hold."""
     found = []
     for record in records:
         try:

@@ -48,7 +48,6 @@ SHOP_MESSAGE = {"order": "e-1", "shop": TENANT, "file": [FOREIGN_BUCKET, "in/1",
 
 
 def decode_shop(message: RawMessage) -> Decoded | None:
-    """Read `SHOP_MESSAGE`."""
     body = message.json()
     if "order" not in body:
         return None

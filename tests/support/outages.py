@@ -54,7 +54,6 @@ class Outage:
             raise error
 
     def handle(self, message: Any, tx: Any) -> None:
-        """Call the dependency, then write a row."""
         self.strike()
         documents(message, tx)
 

@@ -56,7 +56,6 @@ class OutboxWorld:
     parallel: int = 1
 
     def __post_init__(self) -> None:
-        """Make the services."""
         self.queue_url = f"https://sqs/000000000000/invoices{'.fifo' if self.fifo else ''}"
         self.other_url = "https://sqs/000000000000/audit"
         self.table = FakeOutboxTable(faults=self.faults)
@@ -91,7 +90,6 @@ class OutboxWorld:
         return Outbox(producers, self.table, runtime=self.runtime())
 
     def runtime(self) -> Runtime:
-        """Of a new process."""
         return self.clock.runtime(telemetry=self.telemetry, new_id=self.new_token)
 
     def relay(self, *, queue: MessageQueue | None = None, destinations: Iterable[str] = (DESTINATION,)) -> Relay:
@@ -101,7 +99,6 @@ class OutboxWorld:
         return Relay(self.table, queue or self.queue, settings, runtime=self.runtime(), parallel=self.parallel)
 
     def new_token(self) -> str:
-        """Never the same twice."""
         return f"token-{next(self._tokens)}"
 
     # --- What they do -----------------------------------------------------------------------------------------------
@@ -126,14 +123,12 @@ class OutboxWorld:
         return batch
 
     def sweep(self, relay: Relay | None = None) -> Swept:
-        """What the schedule does once."""
         sweep = Sweep(relay or self.relay())
         return sweep.run(remaining_seconds=REMAINING_SECONDS)
 
     # --- What came of it --------------------------------------------------------------------------------------------
 
     def key(self, identity: str, destination: str = DESTINATION) -> str:
-        """Key of an event's row."""
         return tables.outbox_key(destination=destination, tenant_id=TENANT, id_hash=object_keys.id_hash(identity))
 
     def row(self, identity: str) -> OutboxRow:
@@ -149,7 +144,6 @@ class OutboxWorld:
         return [str(write.key["pk"]) for write in self.table.applied if write.table == ORDERS.name]
 
     def envelopes(self) -> list[Envelope]:
-        """What lies in the queue, in order."""
         return [decode(one.message.body) for one in self.queue.messages(self.queue_url)]
 
     def sent(self) -> list[str]:
@@ -191,7 +185,6 @@ def place_order(
 
 
 def event_of(identity: str | None, *, group: str | None = None, **fields: Any) -> Event:
-    """An event about an order."""
     known: dict[str, Any] = {"payload": b"{}", "content_type": "application/json"}
     return Event(tenant_id=TENANT, event_type=EVENT_TYPE, message_id=identity, group_id=group, **{**known, **fields})
 

@@ -26,26 +26,21 @@ FORMER_NAMES = "upgrade-from-0.1.md"
 
 @dataclass(frozen=True)
 class Block:
-    """A fenced block of a page."""
-
     page: Path
     line: int
     language: str
     text: str
 
     def __str__(self) -> str:
-        """Where it is."""
         return f"{self.page.relative_to(ROOT)}:{self.line}"
 
 
 def pages() -> list[Path]:
-    """All pages, generated ones too."""
     top = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md")]
     return top + [page for page in sorted(DOCS.rglob("*.md")) if EXAMPLES not in page.parents]
 
 
 def blocks() -> list[Block]:
-    """All fenced blocks."""
     found = []
     for page in pages():
         text = page.read_text(encoding="utf-8")
@@ -56,12 +51,10 @@ def blocks() -> list[Block]:
 
 @cache
 def prose(page: Path) -> str:
-    """A page without its fenced blocks."""
     return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.DOTALL | re.MULTILINE)
 
 
 def section(page: Path, heading: str) -> str:
-    """The prose under a second-level heading."""
     return prose(page).split(f"\n## {heading}\n")[1].partition("\n## ")[0]
 
 
@@ -95,7 +88,6 @@ def run_app(app: Path, output: Path, context: Mapping[str, object] | None = None
 
 
 def synthesize(app: Path, output: Path, context: Mapping[str, object] | None = None) -> dict[str, Any]:
-    """The template of an app's one stack."""
     run_app(app, output, context)
     (template,) = output.glob("*.template.json")
     found: dict[str, Any] = json.loads(template.read_text())

@@ -28,7 +28,6 @@ class PartnerWorld(ReplacementWorld):
         return notification(self.drop(key, content))
 
     def notify(self, *bodies):
-        """Send notifications, and let the consumer work."""
         for body in bodies:
             self.send_body(body)
         self.work()
@@ -44,7 +43,6 @@ class PartnerWorld(ReplacementWorld):
         self.objects.objects[DROPS, key].pop()
 
     def expire_rows(self):
-        """What DynamoDB does in its own time."""
         for key in [key for key, row in self.table.rows.items() if row.ttl < self.clock.now()]:
             del self.table.rows[key]
 

@@ -30,12 +30,10 @@ class Sources(ExitStack):
     """Opens payloads, and closes them on exit."""
 
     def __init__(self, folder):
-        """Files are created in this folder."""
         super().__init__()
         self._folder = folder
 
     def path(self, content):
-        """Write a new file."""
         path = Path(tempfile.mkdtemp(dir=self._folder)) / "payload"
         path.write_bytes(content)
         return path
@@ -57,7 +55,6 @@ class Sources(ExitStack):
         return Preempted(content)
 
     def gzip_file(self, content):
-        """Open a compressed file."""
         return self.enter_context(gzip.open(Preempted(gzip.compress(content, 1))))
 
     def reader(self, content):
@@ -65,7 +62,6 @@ class Sources(ExitStack):
         return SimpleNamespace(read=Preempted(content).read)
 
     def pipe(self, content):
-        """Open a pipe that a thread fills."""
         reading, writing = os.pipe()
         self._send(os.fdopen(writing, "wb"), content)
         return self.enter_context(os.fdopen(reading, "rb"))
@@ -89,20 +85,16 @@ class Sources(ExitStack):
         return response
 
     def buffered_download(self, content, missing=0):
-        """Wrap a download in a buffer."""
         return io.BufferedReader(self.download(content, missing))
 
     def s3_body(self, content, missing=0):
-        """Create the body that boto3's `get_object` returns."""
         received = io.BytesIO(content[: len(content) - missing])
         return StreamingBody(urllib3.HTTPResponse(received, preload_content=False), len(content))
 
     def gzip_s3_body(self, content, missing=0):
-        """Decompress an S3 body."""
         return self.enter_context(gzip.open(self.s3_body(gzip.compress(content, 1), missing)))
 
     def tar_members(self, contents, mode="r:"):
-        """Yield the members of one tar file."""
         packed = Preempted()
         with tarfile.open(fileobj=packed, mode=mode.replace("r", "w")) as archive:
             for number, content in enumerate(contents):
@@ -114,7 +106,6 @@ class Sources(ExitStack):
         return (archive.extractfile(member) for member in archive)
 
     def compressed_tar_members(self, contents):
-        """Yield the members of one .tar.gz file."""
         return self.tar_members(contents, "r:gz")
 
     def streamed_tar_members(self, contents):
@@ -122,7 +113,6 @@ class Sources(ExitStack):
         return self.tar_members(contents, "r|")
 
     def zip_members(self, contents):
-        """Yield the members of one zip file."""
         archive = self.enter_context(zipfile.ZipFile(Preempted(), "w"))
         for number, content in enumerate(contents):
             archive.writestr(str(number), content)

@@ -24,12 +24,10 @@ EVER = 1_000_000
 
 
 def ignoring(message: Message, tx: Transaction) -> None:
-    """Write without reading a byte."""
     tx.put(DOCUMENTS, {"pk": f"{message.tenant_id}#{message.idempotency_key}"})
 
 
 def broken(_message: Message, _tx: Transaction) -> None:
-    """Fail."""
     raise RuntimeError
 
 

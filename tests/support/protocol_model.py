@@ -212,12 +212,10 @@ class Table(InMemoryInbox):
     """The fake of the tests, with rules that can be broken."""
 
     def __init__(self, row: Row | None, bug: str) -> None:
-        """Hold one row, or none."""
         super().__init__(rows={KEY: _lift(row)} if row else {})
         self.bug = bug
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
-        """The gate."""
         row = self.rows.get(wanted.key)
         broken = row is not None and self.bug == "completed-is-taken" and row.state == "COMPLETED"
         shut = {"dead-lettering-never-taken-over": "DEAD_LETTERING", "dead-lettered-always-acked": "DEAD_LETTERED"}.get(
@@ -290,7 +288,7 @@ Answer = tuple[Row | None, str, Row | None]
 
 
 @cache
-def gate(row: Row | None, ended: bool, mid: int, token: int, bug: str) -> Answer:  # noqa: FBT001 - a cache key
+def gate(row: Row | None, ended: bool, mid: int, token: int, bug: str) -> Answer:
     """`Inbox.gate`, and what `Processor` makes of its answer."""
     table = Table(row, bug)
     inbox, seconds = _inbox(table, ended=ended, token=token)
@@ -375,7 +373,6 @@ def extend(row: Row, held: Row, bug: str) -> tuple[Row | None, Row | None]:
 
 @cache
 def start_dead_lettering(row: Row, held: Row, mid: int, bug: str) -> Answer:
-    """`Inbox.start_dead_lettering`."""
     table = Table(row, bug if bug == "dead-letter-not-fenced" else "")
     inbox, seconds = _inbox(table)
     code = ErrorCode.HANDLER_CRASHED if held.crashed else ErrorCode.HANDLER_FAILED
@@ -392,7 +389,6 @@ def start_dead_lettering(row: Row, held: Row, mid: int, bug: str) -> Answer:
 
 @cache
 def finish_dead_lettering(row: Row, held: Row, bug: str) -> tuple[Row | None, str]:
-    """`Inbox.finish_dead_lettering`."""
     table = Table(row, bug if bug == "dead-lettered-not-fenced" else "")
     inbox, _ = _inbox(table)
     lifted = _lift(held)
@@ -421,7 +417,6 @@ class Model:
         self.parts = parts
 
     def steps(self, state: State) -> Iterator[Step]:
-        """Everything that can happen next."""
         yield from self._surroundings(state)
         for number, worker in enumerate(state.workers):
             if worker.step == "idle":

@@ -31,7 +31,6 @@ SETTINGS = ReconcilerSettings(name="nightly", bucket=BUCKET, inboxes={}, grace_s
 
 
 def key_of(name: str, *, generation: int = 0, content: str | None = None) -> str:
-    """Key of an event's object."""
     sha256 = hashlib.sha256((content or name).encode()).hexdigest()
     return object_keys.object_key(
         tenant_id=TENANT, event_type=EVENT_TYPE, idempotency_key=name, sha256=sha256, generation=generation
@@ -52,7 +51,6 @@ class ReconciliationFakes:
     locked: dict[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        """Make what rests on the faults."""
         self.listing = FakeListing(self.faults, page_size=100)
         self.objects = InMemoryObjects(self.clock, self.faults)
         self.outbox = FakeOutboxTable(faults=self.faults)
@@ -77,7 +75,6 @@ class ReconciliationFakes:
         key: str | None = None,
         **fields: Any,
     ) -> InboxRow:
-        """A consumer has received an event."""
         row = InboxRow(
             key=tables.inbox_key(consumer=consumer, tenant_id=TENANT, idempotency_key=name),
             state=state,
@@ -93,7 +90,6 @@ class ReconciliationFakes:
         return self.inbox[row.key]
 
     def staged(self, name: str, state: OutboxState, *, key: str | None = None) -> OutboxRow:
-        """An event was committed to the outbox."""
         row = OutboxRow(
             key=tables.outbox_key(destination="documents", tenant_id=TENANT, id_hash=object_keys.id_hash(name)),
             state=state,
@@ -139,9 +135,7 @@ class ReconciliationFakes:
         )
 
     def run(self, **settings: Any) -> Report:
-        """Reconcile to the end."""
         return self.reconciliation(**settings).run()
 
     def tick(self, *, seconds: float = 600, **settings: Any) -> Report:
-        """One invocation of the scheduled function."""
         return self.reconciliation(**settings).run_if_due(remaining_seconds=seconds)

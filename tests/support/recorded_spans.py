@@ -13,10 +13,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 
 class Spans:
-    """The spans that ended so far."""
-
     def __init__(self, exporter: InMemorySpanExporter) -> None:
-        """Read them from the exporter."""
         self._exporter = exporter
 
     def all(self) -> list[ReadableSpan]:
@@ -24,7 +21,6 @@ class Spans:
         return sorted(self._exporter.get_finished_spans(), key=lambda one: one.start_time or 0)
 
     def named(self, name: str) -> list[ReadableSpan]:
-        """Those with this name."""
         return [one for one in self.all() if one.name == name]
 
     def parents(self) -> dict[str, str | None]:
@@ -35,7 +31,6 @@ class Spans:
 
 @contextmanager
 def recorded() -> Iterator[Spans]:
-    """Record spans within the block."""
     exporter, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     with pytest.MonkeyPatch.context() as patch:

@@ -15,15 +15,11 @@ BAD = 6
 
 
 class Negative(PermanentError):
-    """An amount is below zero."""
-
     code = "Negative"
 
 
 @dataclass
 class Row:
-    """A line of the file."""
-
     id: int
     amount: int
 
@@ -63,12 +59,10 @@ class ReplacementWorld(DropWorld, DlqWorld):
         self.busy.meanwhile = self.work
 
     def dlq(self, **options):
-        """With the consumer's options."""
         dlq = super().dlq(**options)
         return replace(dlq, settings=replace(dlq.settings, **self.options))
 
     def work(self):
-        """Empty the queue."""
         self.settle(lambda: self.consumer(self.handler, **self.options))
 
     def fail(self, content=BROKEN, **options):
@@ -79,7 +73,6 @@ class ReplacementWorld(DropWorld, DlqWorld):
         return sent
 
     def file(self, content, name="new.csv"):
-        """A file on the operator's machine."""
         path = self.folder / name
         path.write_bytes(content)
         return path
@@ -90,7 +83,6 @@ class ReplacementWorld(DropWorld, DlqWorld):
         return Replacement.of(dlq, dlq.sample().messages, self.file(content, name), **options)
 
     def replace(self, content, name="new.csv", *, settle_seconds=5, **options):
-        """Check it and run it."""
         with self.replacement(content, name, **options) as replacement:
             return replacement.run(settle_seconds=settle_seconds)
 

@@ -15,7 +15,6 @@ def opened(content, content_type="text/csv"):
 
 
 def read(content, model=None, **options):
-    """The rows of a file without rejects."""
     with opened(content) as stream:
         rows = stream.rows(model, **options)
         items = list(rows)
@@ -24,7 +23,6 @@ def read(content, model=None, **options):
 
 
 def read_with_rejects(content, model=None, **options):
-    """The rows and the rejects."""
     with opened(content) as stream:
         rows = stream.rows(model, max_rejects=100, **options)
         items = list(rows)

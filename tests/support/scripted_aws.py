@@ -14,8 +14,6 @@ from claim_check.aws.session import shared
 
 @dataclass(frozen=True)
 class Request:
-    """What the server has received."""
-
     method: str
     path: str
     headers: Message

@@ -19,10 +19,7 @@ BUCKET = "bucket"
 
 
 class SenderOnFakes:
-    """A sender on fakes."""
-
     def __init__(self, queue_url: str = STANDARD) -> None:
-        """Start empty."""
         clock, self.faults = ManualClock(), Faults()
         self.objects, self.queue = InMemoryObjects(clock, self.faults), InMemoryQueues(clock, self.faults)
         store = PayloadWriter(
@@ -39,7 +36,6 @@ class SenderOnFakes:
         self.sent: list[Sent] = []
 
     def send(self, files: Sequence[File]) -> list[Published | Unpublished]:
-        """Send all."""
         for sent in send_files(self.producer, files):
             self.sent.append(sent)
         return [sent.result for sent in self.sent]

@@ -13,7 +13,6 @@ class HereAndNow:
         """Take any options."""
 
     def submit(self, function: Any, *args: Any, **kwargs: Any) -> Future[Any]:
-        """Run it."""
         future: Future[Any] = Future()
         try:
             future.set_result(function(*args, **kwargs))

@@ -45,7 +45,6 @@ class SharedPipelines:
         return wiring.producer(self._publishing(self.queues[pipeline]), clients=self.clients, runtime=Runtime())
 
     def variables(self, pipeline):
-        """Settings of its producer, consumer and outbox."""
         consumer = {"dlq_url": self.dlq, "inbox_table": self.table, "inbox_ttl_seconds": TTL_SECONDS}
         destination = {"producer": vars(self._publishing(self.destinations[pipeline]))}
         relay = {"table": self.outboxes[pipeline], "destinations": {pipeline: destination}}

@@ -23,8 +23,6 @@ from tests.support.deployed import run_command
 
 @dataclass
 class Shop:
-    """The deployed stack."""
-
     aws: EmbeddedAws
     resources: Mapping[str, str]
 
@@ -42,7 +40,6 @@ class Shop:
         return variables_of(self.aws, self.function(name)) | ProducerSettings.to_environment(before_send_seconds=3600)
 
     def deploy(self, handler: str, *, to: str = "orders", timeout: int = 60, max_attempts: int = 1) -> None:
-        """Give a consumer another handler."""
         changed = ConsumerSettings.to_environment(handler=f"shop:{handler}", max_attempts=max_attempts)
         self.aws.lambda_.update_function_configuration(
             FunctionName=self.function(to),
@@ -51,7 +48,6 @@ class Shop:
         )
 
     def publish(self, *events: Event, to: str = "orders") -> None:
-        """Publish events."""
         settings = ProducerSettings.from_environment(self.variables(to))
         results = wiring.producer(settings, clients=Clients(self.aws.session), runtime=Runtime()).publish_batch(events)
         assert [one for one in results if hasattr(one, "error")] == []
@@ -89,13 +85,11 @@ class Shop:
         self.aws.lambda_.update_event_source_mapping(UUID=self.mapping(name), Enabled=True)
 
     def applied(self) -> dict[str, int]:
-        """How often each event took effect."""
         return {
             one["pk"]["S"]: int(one["applied"]["N"]) for one in self.aws.dynamodb.scan(TableName="effects")["Items"]
         }
 
     def status(self) -> Any:
-        """What ``claim-check status`` reports."""
         done = run_command(self.aws, "status", "--json")
         found = json.loads(done.stdout)
         assert done.returncode == (0 if found["healthy"] else 1), found

@@ -10,8 +10,6 @@ class Base(DeclarativeBase):
 
 
 class Written(Base):
-    """A row of a load."""
-
     __tablename__ = "written"
     number: Mapped[int] = mapped_column(primary_key=True)
 
@@ -25,15 +23,12 @@ def url_with_empty_table(database):
 
 
 def written(database):
-    """The committed numbers."""
     return [number for (number,) in database.execute(b"SELECT number FROM written ORDER BY number")]
 
 
 def insert(tx, number):
-    """Write one number."""
     tx.connection.execute("INSERT INTO written VALUES (%s)", [number])
 
 
 def session_of(tx):
-    """A session in a transaction."""
     return Session(sqlalchemy.create_engine("postgresql+psycopg://", creator=tx.join))

@@ -15,10 +15,7 @@ from tests.support.outbox_world import OutboxWorld, relay_settings
 
 
 class SqlWorld(OutboxWorld):
-    """An application with its orders in PostgreSQL."""
-
     def __init__(self, database: Database, *, fifo: bool = False) -> None:
-        """Begin without rows."""
         super().__init__(fifo=fifo)
         self.database = database
         self.table = PostgresOutbox(database)  # type: ignore[assignment]  # as far as it is used here
@@ -26,7 +23,6 @@ class SqlWorld(OutboxWorld):
 
     @contextmanager
     def connection(self, **options: Any) -> Iterator[Connection]:
-        """A connection of the application's own."""
         with self.database.connection() as one:
             info = one.info
         with closing(psycopg.connect(info.dsn, host=info.host, **options)) as own:
@@ -37,7 +33,6 @@ class SqlWorld(OutboxWorld):
         return [str(one) for (one,) in self.database.execute(b"SELECT id FROM orders ORDER BY position")]
 
     def states(self) -> list[str]:
-        """States of all rows."""
         rows = self.database.execute(b"SELECT state FROM claim_check.outbox ORDER BY staged_at, key DESC")
         return [str(state) for (state,) in rows]
 

@@ -70,19 +70,15 @@ DELAYED: dict[str, object] = {"ApproximateNumberOfMessagesDelayed": 1}
 
 @dataclass
 class Services:
-    """What AWS answers."""
-
     sqs: FakeSqs = field(default_factory=FakeSqs)
     cloudwatch: FakeCloudWatch = field(default_factory=FakeCloudWatch)
     functions: FakeLambda = field(default_factory=lambda: FakeLambda(mapped_queue="documents"))
 
     def client(self, service: str) -> Any:
-        """A client of a service."""
         clients = {"sqs": self.sqs, "cloudwatch": self.cloudwatch, "lambda": self.functions}
         return (clients | {"sts": FakeSts(), "cloudformation": FakeStacks()})[service]
 
     def region(self, stuck_after: float = 3600) -> Region:
-        """What the checks need."""
         arn = "arn:aws:sqs:us-east-1:0:"
         mappings = [EventSourceMapping(uuid="u-0", function="function", source_arn=f"{arn}other", state="Enabled")]
         mappings += [
@@ -98,7 +94,6 @@ class Command:
     """The command at the time `START`, with everything around it replaced by fakes."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """Put the fakes in place."""
         self.services = Services()
         self.inbox = reader()
         for name in [name for name in os.environ if name.startswith("CLAIM_CHECK_")]:
@@ -117,7 +112,6 @@ class Command:
         return result.exit_code, result.stdout, result.stderr
 
     def rows(self, *rows: InboxRow) -> None:
-        """Let these be all rows."""
         self.inbox = reader(*rows)
 
     def listed(self, *arguments: str) -> tuple[list[str], int, bool]:

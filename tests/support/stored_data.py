@@ -50,7 +50,6 @@ def event(name: str, *, group: str | None = None, **content: object) -> Event:
 
 
 def declaration(name: str) -> dict[str, object]:
-    """What a client declares to upload `UPLOAD`."""
     return {
         "tenantId": TENANT,
         "eventType": EVENT_TYPE,
@@ -86,7 +85,6 @@ class Pipeline:
     # --- Resources --------------------------------------------------------------------------------------------------
 
     def __enter__(self):
-        """Create the resources."""
         self.dlq_url = self._create_queue(f"{self.name}-dlq")
         policy = json.dumps({"deadLetterTargetArn": self._arn(self.dlq_url), "maxReceiveCount": 50})
         self.queue_url = self._create_queue(self.name, RedrivePolicy=policy)
@@ -129,15 +127,12 @@ class Pipeline:
         return self.aws.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
 
     def table(self, kind):
-        """Name of a DynamoDB table."""
         return f"{self.name}-{kind}"
 
     def items(self, kind):
-        """All items of a DynamoDB table."""
         return self.aws.dynamodb.scan(TableName=self.table(kind))["Items"]
 
     def keys(self, bucket):
-        """All keys of a bucket."""
         return [listed["Key"] for listed in self.aws.s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
 
     def receive(self, url):
@@ -151,7 +146,6 @@ class Pipeline:
     # --- Functions --------------------------------------------------------------------------------------------------
 
     def variables(self, **changed):
-        """The environment variables of all functions."""
         producer = {"bucket": self.name, "queue_url": self.queue_url, "before_send_seconds": 86_400}
         values = {
             **producer,
@@ -188,7 +182,6 @@ class Pipeline:
 
     @property
     def runtime(self):
-        """Clock and telemetry of the functions."""
         return Runtime(now=lambda: time.time() + self.ahead, telemetry=self.telemetry)
 
     def wired(self, factory, kind, changed, **options):
@@ -196,7 +189,6 @@ class Pipeline:
         return factory(kind.from_environment(self.variables(**changed)), runtime=self.runtime, **options)
 
     def publish(self, *events, **changed):
-        """Publish events directly."""
         producer = self.wired(wiring.producer, settings.ProducerSettings, changed)
         for published in events:
             producer.publish(published)
@@ -257,12 +249,10 @@ class Pipeline:
         }
 
     def archive(self):
-        """Move all dead-lettered messages to the archive."""
         self.ahead += 60
         return self.wired(wiring.dead_letter_job, settings.DeadLetterSettings, {}).run(remaining_seconds=SECONDS)
 
     def stage(self, *events, **changed):
-        """Commit events to the outbox."""
         outbox = self.wired(wiring.outbox, settings.OutboxSettings, changed)
         for staged in events:
             with outbox.transaction() as tx:
@@ -279,17 +269,14 @@ class Pipeline:
         return Sweep(relay).run(remaining_seconds=SECONDS)
 
     def failed_rows(self):
-        """What `claim-check outbox` works with."""
         relay_settings = settings.RelaySettings.from_environment(self.variables())
         store = wiring.outbox_table(relay_settings.table)
         return FailedRows(store, S3ObjectStore(self.aws.s3), relay_settings, runtime=self.runtime)
 
     def ledger_reconciliation(self):
-        """What compares the bucket with the ledger."""
         return self.wired(wiring.ledger_reconciliation, settings.ReconciliationSettings, {})
 
     def reconciler(self):
-        """What compares the payloads with the inbox."""
         return self.wired(wiring.payload_reconciliation, settings.ReconcilerSettings, {})
 
     def post(self, path, document):

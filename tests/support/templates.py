@@ -49,7 +49,7 @@ def flags() -> dict[str, Any]:
 def run_app(output: Path, *, command: Sequence[str] = ("app.py",), **context: str) -> subprocess.CompletedProcess[str]:
     """Synthesize the example app into ``output``, in a subprocess. Keyword arguments override context values."""
     environment = {**os.environ, "CDK_OUTDIR": str(output), "CDK_CONTEXT_JSON": json.dumps(app_context() | context)}
-    return subprocess.run(  # noqa: S603 - our own
+    return subprocess.run(
         [sys.executable, *command], cwd=PROJECT, env=environment, capture_output=True, text=True, check=False
     )
 
@@ -80,7 +80,6 @@ def new_app(**context: Any) -> cdk.App:
 
 
 def new_stack(**context: Any) -> cdk.Stack:
-    """Create an empty stack in a `new_app`."""
     return cdk.Stack(new_app(**context), "Stack")
 
 

@@ -36,7 +36,6 @@ class UploadWorld:
     world: Fakes = field(init=False)
 
     def __post_init__(self) -> None:
-        """Make the services."""
         self.world = Fakes(fifo=self.fifo)
         self.world.objects = self.store = FakeUploadStore(self.world.clock, faults=self.world.faults)
 

@@ -83,7 +83,6 @@ class Place:
     name: str = field(default_factory=lambda: f"worker-{uuid.uuid4().hex[:12]}")
 
     def __post_init__(self) -> None:
-        """Make queue, tables, bucket and handlers."""
         suffix, attributes = (".fifo", {"FifoQueue": "true"}) if self.fifo else ("", {})
         create: Any = self.clients.sqs.create_queue
         self.queue_url = create(QueueName=self.name + suffix, Attributes={**attributes, "VisibilityTimeout": "600"})[
@@ -133,7 +132,7 @@ class Place:
             **environment,
         }
         command = [sys.executable, "-c", PATIENT, "worker", "--handler", f"handlers_of_test:{handler}", *options]
-        with subprocess.Popen(  # noqa: S603 - our own command
+        with subprocess.Popen(
             command,
             cwd=self.folder,
             env=variables,
@@ -152,7 +151,6 @@ class Place:
                     process.kill()
 
     def go(self) -> None:
-        """Let the handlers go on."""
         (self.folder / "go").touch()
 
     def marks(self, name: str) -> list[str]:
@@ -161,11 +159,9 @@ class Place:
         return path.read_text(encoding="utf-8").split() if path.exists() else []
 
     def started(self, *names: str) -> None:
-        """Wait until handlers have started."""
         wait_until(lambda: all(self.marks(f"started-{name}") for name in names), what=f"the handlers of {names}")
 
     def row(self, name: str) -> InboxRow:
-        """The inbox row of an event."""
         items = self.clients.dynamodb.scan(TableName=self.name, ConsistentRead=True)["Items"]
         (row,) = [row for row in (inbox_row(from_dynamodb(item)) for item in items) if row.message_id == name]
         return row
@@ -182,5 +178,4 @@ class Place:
         return int(answer["Attributes"][names[0]]), int(answer["Attributes"][names[1]])
 
     def drained(self) -> None:
-        """Wait until the queue is empty."""
         wait_until(lambda: self.queued() == (0, 0), what="an empty queue")

@@ -20,7 +20,6 @@ VISIBILITY_SECONDS = 60
 
 
 def wait_for(condition: Callable[[], object], what: str) -> None:
-    """Poll a condition, with a deadline."""
     until = time.monotonic() + PATIENCE_SECONDS
     while not condition():
         assert time.monotonic() < until, f"waited in vain: {what}"
@@ -54,12 +53,10 @@ class Process:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def sees(self, service: Any) -> Any:
-        """A service as this process sees it."""
         return _Seen(service, self)
 
     @contextmanager
     def calling(self, name: str) -> Iterator[None]:
-        """What every call runs in."""
         with self._lock:
             if self.died:
                 raise Crash("it is dead")
@@ -122,7 +119,6 @@ class Polled:
         return found
 
     def __getattr__(self, name: str) -> Any:
-        """The other methods of the port."""
         return getattr(self.queue, name)
 
     def _nothing(self, worker: Worker) -> None:
@@ -173,7 +169,6 @@ class Pauses:
     seconds: list[float] = field(default_factory=list)
 
     def __call__(self, event: threading.Event, seconds: float) -> bool:
-        """Wait."""
         if not event.is_set():
             self.seconds.append(seconds)
             self.world.clock.advance(seconds)
@@ -200,7 +195,6 @@ class Started:
     thread: threading.Thread | None = None
 
     def start(self) -> Started:
-        """Run it in a thread."""
         self.thread = threading.Thread(target=self._run, daemon=True)
         self.thread.start()
         return self
@@ -225,7 +219,6 @@ class Started:
             raise self.error
 
     def run(self) -> Started:
-        """Run it until the queue is empty."""
         self.start().join()
         return self
 
@@ -270,7 +263,6 @@ class Gate:
     """A handler's waiting: it reports that it has come, and goes on when it may."""
 
     def __init__(self) -> None:
-        """Begin closed."""
         self._reached = threading.Semaphore(0)
         self._open = threading.Event()
 

@@ -9,11 +9,9 @@ from tests.support.harness import Fakes
 
 @pytest.fixture
 def world() -> Fakes:
-    """A pipeline on a standard queue."""
     return Fakes()
 
 
 @pytest.fixture
 def fifo() -> Fakes:
-    """A pipeline on a FIFO queue."""
     return Fakes(fifo=True)

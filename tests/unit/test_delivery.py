@@ -39,12 +39,10 @@ def read(**changes: Any) -> Delivery:
 
 
 def system(**changes: Any) -> Delivery:
-    """The record with changed system attributes."""
     return read(attributes={**RECORD["attributes"], **changes})
 
 
 def with_attributes(**attributes: Any) -> dict[str, MessageAttribute]:
-    """What is read of message attributes."""
     return dict(read(messageAttributes=attributes).attributes)
 
 
@@ -203,7 +201,6 @@ def test_from_api_accepts_a_message_with_only_an_id_and_a_receipt_handle() -> No
 
 
 def noting(**attributes: str | bytes) -> Delivery:
-    """A message with attributes."""
     made = {name: MessageAttribute(data_type="String", value=value) for name, value in attributes.items()}
     return Delivery(sqs_message_id="m-3", receipt_handle="r", body="", attributes=made)
 
@@ -281,7 +278,7 @@ def test_json_message_attribute_is_parsed_and_defaults_to_an_empty_dict() -> Non
 
 
 @pytest.mark.parametrize("end, fifo", [("", False), (".fifo", True), (".fifo\n", True), (".fifo/", False)])
-def test_is_fifo_checks_the_queue_name_suffix(end: str, fifo: bool) -> None:  # noqa: FBT001 - a parameter
+def test_is_fifo_checks_the_queue_name_suffix(end: str, fifo: bool) -> None:
     assert is_fifo(f"https://sqs.eu-west-1.amazonaws.com/0/orders{end}") == fifo
 
 

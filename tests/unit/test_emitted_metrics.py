@@ -105,7 +105,6 @@ SCENARIOS: dict[str, Callable[[Fakes], None]] = {
 
 
 def emf(text: str) -> list[dict[str, Any]]:
-    """Captured metrics."""
     return [json.loads(line) for line in text.splitlines() if '"_aws"' in line]
 
 

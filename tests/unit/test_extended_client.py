@@ -80,7 +80,7 @@ def envelope_of(delivery: Delivery, foreign: ForeignMessages = FOREIGN) -> Envel
 @pytest.mark.parametrize("kind", [POINTER_CLASS, LEGACY_POINTER_CLASS])
 @pytest.mark.parametrize("attribute", [NEW, LEGACY])
 @pytest.mark.parametrize("wrapped", [False, True])
-def test_every_pointer_variant_is_read_raw_or_via_sns(attribute: str, kind: str, wrapped: bool) -> None:  # noqa: FBT001 - a parameter of the test
+def test_every_pointer_variant_is_read_raw_or_via_sns(attribute: str, kind: str, wrapped: bool) -> None:
     body, attributes = pointer("in/1", kind=kind), {attribute: size(50)}
     delivery = received(notification(body, attributes)) if wrapped else received(body, attributes)
     found = envelope_of(delivery)
@@ -229,7 +229,7 @@ def test_a_newer_envelope_version_is_rejected_rather_than_treated_as_a_payload()
 
 @pytest.mark.slow
 @given(st.text(max_size=200), st.booleans(), st.booleans())
-def test_any_body_is_read_or_raises_a_permanent_error(body: str, marked: bool, wrapped: bool) -> None:  # noqa: FBT001 - parameters of the test
+def test_any_body_is_read_or_raises_a_permanent_error(body: str, marked: bool, wrapped: bool) -> None:
     attributes = {NEW: size(len(body))} if marked else {}
     delivery = received(notification(body, attributes)) if wrapped else received(body, attributes)
     try:
@@ -433,7 +433,7 @@ def test_a_notification_that_sns_delivers_twice_is_processed_once(world: Foreign
 
 @pytest.mark.parametrize("attribute", [False, True])
 @pytest.mark.parametrize("fifo", [False, True])
-def test_an_inline_message_keeps_its_inbox_row_across_repeated_redrives(fifo: bool, attribute: bool) -> None:  # noqa: FBT001 - parameters of the test
+def test_an_inline_message_keeps_its_inbox_row_across_repeated_redrives(fifo: bool, attribute: bool) -> None:
     """Dead-lettered twice and sent back twice it is the same work: its row, and its effect once."""
 
     def broken(_: Message, __: Transaction) -> None:
@@ -517,7 +517,7 @@ def test_the_producer_sends_an_inline_payload_as_the_unmodified_body(world: Fore
 def test_our_own_extended_client_messages_are_verified_and_keep_their_ids(
     content: bytes,
     content_type: str,
-    versioned: bool,  # noqa: FBT001 - a parameter of the test
+    versioned: bool,
     world: ForeignWorld,
 ) -> None:
     world.foreign = replace(FOREIGN, allow_unverified=False, buckets=())

@@ -56,7 +56,7 @@ def test_every_count_is_emitted_once_however_the_process_ends(
 ) -> None:
     environment = {"PATH": os.environ["PATH"]} | variables
     command = [sys.executable, "-c", PRELUDE + script]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=60)  # noqa: S603 - our own script
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=60)
     assert [json.loads(line)["Published"] for line in done.stdout.splitlines()] == [[count] for count in lines]
 
 

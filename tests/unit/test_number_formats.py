@@ -14,8 +14,6 @@ from claim_check_cdk.base.validation import InvalidSettingsError, Mistakes
 
 @dataclass(frozen=True)
 class Sizes(Settings):
-    """Settings with large numbers."""
-
     part_bytes: Annotated[int, Range(5_242_880, 5_368_709_120)] = 5_242_880
     seconds: float = 1
 

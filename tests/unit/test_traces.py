@@ -31,7 +31,7 @@ HEADER = f"Root={TRACE_ID};Parent=53995c3f42cd8ad8;Sampled=1"
 
 
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "FIFO"])
-def test_trace_and_correlation_survive_dead_lettering_and_a_redrive(fifo: bool) -> None:  # noqa: FBT001 - a parameter
+def test_trace_and_correlation_survive_dead_lettering_and_a_redrive(fifo: bool) -> None:
     world = Fakes(fifo=fifo)
 
     def handle(_: Message, __: Transaction) -> None:

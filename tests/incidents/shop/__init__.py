@@ -9,8 +9,6 @@ EFFECTS = Table("effects", partition_key="pk")
 
 
 class Cancelled(PermanentError):
-    """The order can never be booked."""
-
     code = "Cancelled"
 
 
@@ -20,7 +18,6 @@ def handle(message: Message, tx: Transaction) -> None:
 
 
 def defective(message: Message, tx: Transaction) -> None:
-    """Fail in three more places."""
     match content := message.json():
         case "no price":
             raise KeyError
@@ -50,7 +47,6 @@ def loads(message: Message, tx: Transaction) -> None:
 
 
 def hangs(*_: object) -> None:
-    """Never return."""
     threading.Event().wait()
 
 
@@ -60,7 +56,6 @@ def loops(message: Message, _: Transaction) -> None:
 
 
 def refuse(*_: object) -> None:
-    """Refuse an object for good."""
     raise Cancelled
 
 

@@ -43,7 +43,6 @@ class ValidArguments:
     """A stack, and valid values for the arguments that have no default. Each is created when it is first needed."""
 
     def __init__(self):
-        """Start with an empty stack."""
         self.stack = make_stack()
         self._values = {}
         self._count = 0
@@ -54,7 +53,6 @@ class ValidArguments:
         return f"Part{self._count}"
 
     def valid(self, name):
-        """A value for a required argument."""
         if name not in self._values:
             self._values[name] = REQUIRED[name](self)
         return self._values[name]
@@ -71,7 +69,6 @@ class ValidArguments:
         return self._call(getattr(self.instance(case.kind), case.method), given)
 
     def instance(self, kind):
-        """An object of a class."""
         if kind not in self._values:
             self._values[kind] = self._call(kind, {})
         return self._values[kind]
@@ -93,7 +90,6 @@ class ValidArguments:
         return function(**arguments | given)
 
     def parameter(self, kind="String"):
-        """A parameter of the stack."""
         return cdk.CfnParameter(self.stack, self.new_id(), type=kind)
 
     def plain_queue(self):
@@ -166,12 +162,10 @@ class Case:
     annotation: Any
 
     def __str__(self):
-        """Its id."""
         return f"{self.kind.__name__}.{self.method}({self.argument})"
 
     @property
     def types(self):
-        """The types that it takes."""
         return alternatives_of(self.annotation)
 
 

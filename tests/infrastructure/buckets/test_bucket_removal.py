@@ -32,8 +32,6 @@ def emptied(template: Template) -> set[str]:
 
 @jsii.implements(cdk.IAspect)
 class Inspection:
-    """An aspect of the user's."""
-
     def visit(self, node: IConstruct) -> None:
         """Change nothing."""
 

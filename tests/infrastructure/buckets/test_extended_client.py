@@ -30,7 +30,6 @@ class Sample:
     """A pipeline that takes what old clients send."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         self.logs = AccessLogBucket(self.stack, "Logs")
         self.theirs = ExtendedClientBucket(self.stack, "Theirs", prefix="in/", access_logs_bucket=self.logs.bucket)
@@ -60,7 +59,6 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """Synthesized once."""
     return Sample()
 
 

@@ -28,7 +28,6 @@ class Sample:
     """A plain bucket, and one with every option."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         self.queue = MessageQueue(self.stack, "Queue")
         self.logs = AccessLogBucket(self.stack, "Logs")
@@ -75,21 +74,17 @@ class Sample:
         self.template = Template.from_stack(self.stack)
 
     def logical_id(self, bucket: s3.IBucket) -> str:
-        """Logical id of a bucket."""
         child = bucket.node.default_child
         assert isinstance(child, s3.CfnBucket)
         return str(self.stack.get_logical_id(child))
 
     def bucket(self, bucket: s3.IBucket) -> dict[str, Any]:
-        """Properties of a bucket."""
         return dict(resources(self.template, "AWS::S3::Bucket")[self.logical_id(bucket)])
 
     def rules(self, bucket: s3.IBucket) -> dict[str, Any]:
-        """Lifecycle rules of a bucket by id."""
         return {rule["Id"]: rule for rule in self.bucket(bucket)["LifecycleConfiguration"]["Rules"]}
 
     def bucket_policy(self, bucket: s3.IBucket) -> list[Any]:
-        """Statements of a bucket's policy."""
         wanted = {"Ref": self.logical_id(bucket)}
         (policy,) = [
             policy
@@ -99,7 +94,6 @@ class Sample:
         return list(statements(policy))
 
     def policy(self, role: str) -> list[Any]:
-        """Statements of a role's default policy."""
         child = self.roles[role].node.find_child("DefaultPolicy").node.default_child
         assert isinstance(child, iam.CfnPolicy)
         return list(statements(resources(self.template, "AWS::IAM::Policy")[self.stack.get_logical_id(child)]))
@@ -111,7 +105,6 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 
@@ -435,7 +428,7 @@ def test_bucket_settings_are_rejected_with_an_existing_bucket() -> None:
 
 
 @pytest.mark.parametrize("with_flags", [True, False])
-def test_log_bucket_payload_bucket_and_reader_can_be_in_separate_stacks(with_flags: bool) -> None:  # noqa: FBT001 - a parameter
+def test_log_bucket_payload_bucket_and_reader_can_be_in_separate_stacks(with_flags: bool) -> None:
     logs_stack = make_stack("Logs", with_flags=with_flags)
     app = logs_stack.node.root
     assert isinstance(app, cdk.App)

@@ -22,7 +22,6 @@ FITTING: dict[str, Any] = {"timeout": cdk.Duration.minutes(3), "memory_size": 51
 
 
 def function(stack: cdk.Stack, **options: Any) -> lambda_.Function:
-    """A function of the user's."""
     code = lambda_.Code.from_inline("import claim_check")
     runtime = lambda_.Runtime.PYTHON_3_14
     return lambda_.Function(stack, "Own", code=code, handler="index.handler", runtime=runtime, **options)

@@ -54,18 +54,15 @@ class Deployed:
     thresholds: dict[str, float]
 
     def create_queue(self, world: Any, url: str, dlq: str) -> None:
-        """Give a queue in memory these attributes."""
         count = self.queue["RedrivePolicy"]["maxReceiveCount"]
         world.queue.create(dlq)
         world.queue.create(url, visibility_timeout=self.queue["VisibilityTimeout"], dlq=dlq, max_receive_count=count)
 
     def settings(self, prefix: str = "CLAIM_CHECK_") -> dict[str, Any]:
-        """The settings that decide about retries."""
         names = ("retry_for_seconds", "max_attempts", "visibility_seconds")
         return {name: int(self.variables.get(prefix + name.upper(), 0)) for name in names}
 
     def world(self) -> Fakes:
-        """A pipeline in memory with this queue."""
         world = Fakes(fifo=self.queue.get("FifoQueue", False))
         self.create_queue(world, world.queue_url, world.dlq_url)
         return world

@@ -43,7 +43,6 @@ class Parts:
         archive: ArchiveOptions | None = None,
         **options: Any,
     ) -> None:
-        """Wire them."""
         self.stack = stack or make_stack()
         self.queue = MessageQueue(self.stack, "Queue", **(queue or {}))
         self.payloads = PayloadBucket(self.stack, "Payloads")
@@ -59,7 +58,6 @@ class Sample(Parts):
     """One with nothing but defaults, and an operator."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         stack = make_stack()
         super().__init__(stack, archive=ArchiveOptions(access_logs_bucket=AccessLogBucket(stack, "Logs").bucket))
         self.operator = iam.Role(self.stack, "Operator", assumed_by=iam.ServicePrincipal("ec2.amazonaws.com"))
@@ -70,12 +68,10 @@ class Sample(Parts):
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 
 def function_of(template: Template) -> Mapping[str, Any]:
-    """The function that looks after the DLQ."""
     (found,) = (
         one for one in resources(template, "AWS::Lambda::Function").values() if one["Handler"] == DEAD_LETTERS_HANDLER
     )
@@ -83,7 +79,6 @@ def function_of(template: Template) -> Mapping[str, Any]:
 
 
 def variables_of(template: Template) -> Mapping[str, Any]:
-    """Its settings."""
     found: Mapping[str, Any] = function_of(template)["Environment"]["Variables"]
     return found
 
@@ -105,7 +100,6 @@ def bucket_of(template: Template, name: str = "Archive") -> Mapping[str, Any]:
 
 
 def rules_of(bucket: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Its lifecycle rules."""
     found: list[Mapping[str, Any]] = bucket["LifecycleConfiguration"]["Rules"]
     return found
 

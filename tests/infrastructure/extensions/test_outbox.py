@@ -44,7 +44,6 @@ class Sample:
     """An outbox for two pipelines, one of them FIFO, and an application that stages."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         self.invoices = make_pipeline(self.stack, "Invoices", fifo=FifoOptions(on_poison="dead-letter"))
         self.audit = make_pipeline(self.stack, "Audit")
@@ -56,7 +55,6 @@ class Sample:
         self.template = Template.from_stack(self.stack)
 
     def function(self, handler: str) -> Mapping[str, Any]:
-        """A function's properties."""
         functions = resources(self.template, "AWS::Lambda::Function").values()
         return next(one for one in functions if one["Handler"] == handler)
 
@@ -74,12 +72,10 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 
 def table_of(template: Template) -> Mapping[str, Any]:
-    """The outbox's table."""
     (found,) = [
         properties
         for logical_id, properties in resources(template, "AWS::DynamoDB::Table").items()

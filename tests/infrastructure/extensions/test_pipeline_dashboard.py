@@ -57,7 +57,6 @@ class Sample:
     """A dashboard of a pipeline with a DLQ, and one of a pipeline that blocks and has no request metrics."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         self.documents = make_pipeline(self.stack, "documents")
         self.orders = make_pipeline(self.stack, "orders", fifo=FifoOptions(on_poison="block"), request_metrics=False)
@@ -85,7 +84,6 @@ class Sample:
 
     @property
     def widgets(self) -> Iterator[Mapping[str, Any]]:
-        """All widgets of all dashboards."""
         return itertools.chain.from_iterable(body["widgets"] for body in self.bodies)
 
     def lines(self, dashboard: int, title: str) -> dict[str, str]:
@@ -96,14 +94,12 @@ class Sample:
         return {line[-1]["label"]: line[1] for line in shown}
 
     def titles(self, dashboard: int) -> list[str]:
-        """Titles of the rows, from the top."""
         texts = [one["properties"]["markdown"] for one in self.details[dashboard]["widgets"] if one["type"] == "text"]
         return [text.removeprefix("## ") for text in texts if text.startswith("## ")]
 
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 

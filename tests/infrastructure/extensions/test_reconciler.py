@@ -33,8 +33,6 @@ HOUR, DAY = 3600, 86_400
 
 @dataclass(frozen=True)
 class Consumer:
-    """A consumer that another app has."""
-
     consumer_name: str
     inbox: InboxTable
 
@@ -53,7 +51,6 @@ def make(stack: cdk.Stack, *, bucket: Mapping[str, Any] | None = None, **options
 
 
 def own(template: Template) -> list[Mapping[str, Any]]:
-    """Statements of the function's own policy."""
     (found,) = (
         one
         for logical_id, one in resources(template, "AWS::IAM::Policy").items()
@@ -63,7 +60,6 @@ def own(template: Template) -> list[Mapping[str, Any]]:
 
 
 def actions(template: Template) -> set[str]:
-    """Everything that the function's own policy allows."""
     found: set[str] = set()
     for statement in own(template):
         action = statement["Action"]
@@ -72,7 +68,6 @@ def actions(template: Template) -> set[str]:
 
 
 def function_of(template: Template) -> Mapping[str, Any]:
-    """The function."""
     (found,) = (
         one for one in resources(template, "AWS::Lambda::Function").values() if one["Handler"] == RECONCILER_HANDLER
     )
@@ -80,10 +75,7 @@ def function_of(template: Template) -> Mapping[str, Any]:
 
 
 class Sample:
-    """One with nothing but defaults."""
-
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         self.reconciler = make(self.stack)
         self.findings = [one for one in findings(self.stack) if one[1].startswith("Stack/Reconciler")]
@@ -92,7 +84,6 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 

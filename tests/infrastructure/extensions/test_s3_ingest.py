@@ -85,7 +85,6 @@ def stack() -> cdk.Stack:
 
 @pytest.fixture(scope="module")
 def template(stack: cdk.Stack) -> Template:
-    """Its template."""
     return Template.from_stack(stack)
 
 

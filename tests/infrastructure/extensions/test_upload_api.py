@@ -39,7 +39,6 @@ def make_pipeline(stack: cdk.Stack, **options: Any) -> ClaimCheckPipeline:
 
 
 def make(stack: cdk.Stack, *, pipeline: Mapping[str, Any] | None = None, **options: Any) -> UploadApi:
-    """An upload API before a pipeline."""
     return UploadApi(stack, "Uploads", pipeline=make_pipeline(stack, **(pipeline or {})), **options)
 
 
@@ -52,7 +51,6 @@ class Sample:
     """One with nothing but defaults, and a caller."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         self.api = make(self.stack)
         self.caller = iam.Role(self.stack, "Caller", assumed_by=iam.ServicePrincipal("ec2.amazonaws.com"))
@@ -68,7 +66,6 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 
@@ -81,7 +78,6 @@ def policy_of(template: Template, name: str) -> list[Mapping[str, Any]]:
 
 
 def lifecycle(template: Template) -> dict[str, Any]:
-    """Rules of the payload bucket, by id."""
     return {rule["Id"]: rule for rule in only(template, "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]}
 
 

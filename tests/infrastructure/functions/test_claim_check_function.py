@@ -32,7 +32,6 @@ class Sample:
     """One consumer that a queue invokes, and one scheduled function with a dead-letter queue."""
 
     def __init__(self, **context: object) -> None:
-        """Synthesize with these context values."""
         app = cdk.App(context=context)
         self.stack = cdk.Stack(app, "Stack")
         self.queue = _queue(self.stack, "Queue")
@@ -187,7 +186,7 @@ def _statements(role: Resource) -> list[Any]:
 
 
 @pytest.mark.parametrize("new_policies", [None, True, False])
-def test_added_iam_statements_deploy_before_the_function_and_its_event_source(new_policies: bool | None) -> None:  # noqa: FBT001 - a pytest parameter
+def test_added_iam_statements_deploy_before_the_function_and_its_event_source(new_policies: bool | None) -> None:
     """The flag would have ``function.add_to_role_policy`` write a policy that nothing waits for."""
     sample = Sample(**({} if new_policies is None else {NEW_POLICIES: new_policies}))
     role_id, _ = sample.resource("AWS::IAM::Role", "Consumer")
@@ -250,7 +249,7 @@ def test_the_template_does_not_hard_code_the_aws_partition(region: str) -> None:
 
 
 @pytest.mark.parametrize("default_rules", [True, False])
-def test_cdk_nag_reports_only_the_disabled_tracing(default_rules: bool) -> None:  # noqa: FBT001 - a pytest parameter
+def test_cdk_nag_reports_only_the_disabled_tracing(default_rules: bool) -> None:
     sample = Sample(**{DEFAULT_RULES: default_rules})
     assert findings(sample.stack) == {
         # It was asked for, so whoever asked has to say why.
@@ -276,7 +275,7 @@ def test_cdk_nag_reports_a_missing_dlq_until_it_is_acknowledged() -> None:
 
 @pytest.mark.parametrize("has_byte_code", [True, False])
 def test_missing_byte_code_is_reported_once_per_stack(
-    has_byte_code: bool,  # noqa: FBT001 - a pytest parameter
+    has_byte_code: bool,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     made = dataclasses.replace(bundle(), has_byte_code=has_byte_code)
@@ -301,7 +300,7 @@ def test_missing_byte_code_is_not_reported_in_a_local_run(monkeypatch: pytest.Mo
 @pytest.mark.parametrize("context,local", [({}, False), ({LOCAL_CONTEXT: True}, True), ({LOCAL_CONTEXT: "true"}, True)])
 def test_the_local_context_key_is_passed_to_the_bundler(
     context: dict[str, Any],
-    local: bool,  # noqa: FBT001 - a pytest parameter
+    local: bool,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     asked: dict[str, Any] = {}

@@ -32,7 +32,6 @@ class Company:
     """Every construct that makes functions, in a network with a permissions boundary and tags."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         stack = make_stack()
         vpc = imported_vpc(stack)
         options: dict[str, Any] = {"function_options": {"vpc": vpc, "environment": {"TEAM": "billing"}}}
@@ -52,7 +51,6 @@ class Company:
 
 @pytest.fixture(scope="module")
 def company() -> Company:
-    """One synth for the module."""
     return Company()
 
 

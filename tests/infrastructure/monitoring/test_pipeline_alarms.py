@@ -54,7 +54,6 @@ class Sample:
     """Alarms with a topic, and alarms of a queue that blocks."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack(with_flags=False)
         function = make_function(self.stack)
         self.queue = MessageQueue(self.stack, "Queue")
@@ -98,7 +97,6 @@ class Sample:
         self.found = resources(self.template, "AWS::CloudWatch::Alarm")
 
     def alarm(self, alarm_id: str, alarms: PipelineAlarms | None = None) -> dict[str, Any]:
-        """Properties of an alarm."""
         child = (alarms or self.alarms).alarms[alarm_id].node.default_child
         assert isinstance(child, cdk.CfnResource)
         return dict(self.found[self.stack.get_logical_id(child)])
@@ -106,7 +104,6 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 

@@ -20,7 +20,6 @@ class Sample:
     """A pipeline, and both that publish to it."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack(with_flags=False)
         self.topic = AlarmTopic(self.stack, "Topic").topic
         pipeline = ClaimCheckPipeline(
@@ -33,7 +32,6 @@ class Sample:
         self.found = resources(self.template, "AWS::CloudWatch::Alarm")
 
     def alarms(self, alarms: Mapping[str, cloudwatch.Alarm]) -> dict[str, dict[str, Any]]:
-        """Properties by the alarms' ids."""
         made = {}
         for name, alarm in alarms.items():
             child = alarm.node.default_child
@@ -44,7 +42,6 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 

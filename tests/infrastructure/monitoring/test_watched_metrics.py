@@ -36,7 +36,6 @@ def templates(production: Path) -> dict[str, Template]:
 
 
 def everything(templates: Mapping[str, Template]) -> list[tuple[Template, Watched]]:
-    """Every watched metric beside its template."""
     return [(template, metric) for template in templates.values() for metric in watched(template)]
 
 

@@ -59,7 +59,6 @@ def snapshot_of_build(root: Path) -> dict[str, int]:
 
 @pytest.fixture(scope="module")
 def real() -> Bundle:
-    """The asset that is deployed."""
     return bundle()
 
 
@@ -196,9 +195,9 @@ def test_an_interrupted_build_leaves_no_partial_files(tmp_path: Path, monkeypatc
 
 @pytest.mark.usefixtures("runtime")
 def test_git_ignores_the_build_folder(tmp_path: Path) -> None:
-    subprocess.run(["git", "init", "--quiet", str(tmp_path)], check=True)  # noqa: S603, S607 - the developer's git
+    subprocess.run(["git", "init", "--quiet", str(tmp_path)], check=True)  # noqa: S607 - the developer's git
     bundle(build_dir=tmp_path / "build")
-    seen = subprocess.run(  # noqa: S603 - the developer's git
+    seen = subprocess.run(
         ["git", "-C", str(tmp_path), "status", "--porcelain", "--untracked-files=all", "build"],  # noqa: S607
         capture_output=True,
         text=True,
@@ -423,7 +422,7 @@ def test_the_handler_check_finds_a_function_only_if_the_lambda_asset_will_contai
     tmp_path: Path,
     module: str,
     body: str,
-    found: bool,  # noqa: FBT001 - a pytest parameter
+    found: bool,
 ) -> None:
     assert bundling.has_function(module, "handle", make_package(tmp_path, body=body), None) is found
 
@@ -468,7 +467,7 @@ for name in ("claim_check.aws.wiring", "aws_lambda_powertools", "jmespath", "typ
 
 def run_in(asset: Path, script: str) -> str:
     """Run a script with nothing but the asset, this Python's standard library and its installed packages."""
-    done = subprocess.run(  # noqa: S603 - this interpreter, a fixed script
+    done = subprocess.run(
         [sys.executable, "-BE", "-c", f"import sys; sys.path.insert(0, {str(asset)!r})\n{script}"],
         capture_output=True,
         text=True,

@@ -39,7 +39,6 @@ class Sample:
     """A pipeline with nothing but a handler, and one with every option and shared parts."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         logs = AccessLogBucket(self.stack, "Logs")
         self.table = DomainTable(self.stack, "Documents")
@@ -115,18 +114,15 @@ class Sample:
         self.template = Template.from_stack(self.stack)
 
     def properties(self, construct: Any) -> dict[str, Any]:
-        """Properties of a construct's resource."""
         child = construct.node.default_child
         assert isinstance(child, cdk.CfnResource)
         resource = self.template.to_json()["Resources"][self.stack.get_logical_id(child)]
         return dict(resource["Properties"])
 
     def variables(self, pipeline: ClaimCheckPipeline) -> dict[str, Any]:
-        """Environment of a pipeline's function."""
         return dict(self.properties(pipeline.function)["Environment"]["Variables"])
 
     def policy(self, role: iam.IRole) -> list[Any]:
-        """Statements of a role's default policy."""
         return list(statements(self.properties(role.node.find_child("DefaultPolicy"))))
 
     def arn(self, construct: Any) -> dict[str, Any]:
@@ -136,7 +132,6 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 

@@ -29,7 +29,6 @@ class Sample:
     """Three pipelines: one that blocks, one that dead-letters, and a fair one on a standard queue."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         inbox = InboxTable(self.stack, "Inbox")
         common: dict[str, Any] = {"handler": HANDLER, "handler_package": PACKAGE, "inbox": inbox}
@@ -68,18 +67,15 @@ class Sample:
         self.template = Template.from_stack(self.stack)
 
     def properties(self, construct: Any) -> dict[str, Any]:
-        """Properties of a construct's resource."""
         resource = self.template.to_json()["Resources"][self.stack.get_logical_id(construct.node.default_child)]
         return dict(resource["Properties"])
 
     def variables(self, pipeline: ClaimCheckPipeline) -> dict[str, Any]:
-        """Environment of a pipeline's function."""
         return dict(self.properties(pipeline.function)["Environment"]["Variables"])
 
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 

@@ -72,8 +72,8 @@ def add_archive(stack, queue, name="Pipeline"):
 
 def effective_settings(seed, *, unwraps):
     """Build the app that a seed describes. With ``unwraps``, pass most resources bare, and shuffle the calls."""
-    app_choice = random.Random(seed)  # noqa: S311 - seeded on purpose
-    spelling = random.Random(f"spelling {seed}")  # noqa: S311 - likewise
+    app_choice = random.Random(seed)
+    spelling = random.Random(f"spelling {seed}")
     stack = unbundled_stack()
     payloads = PayloadBucket(stack, "Payloads", versioned=True, expiration=app_choice.choice([None, days(365)]))
     inbox = InboxTable(stack, "Inbox", time_to_live=app_choice.choice([None, days(400)]))

@@ -21,10 +21,7 @@ from tests.support.templates import findings, imported_queue, make_stack, resour
 
 
 class Sample:
-    """Every variant, in one stack."""
-
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         self.key = kms.Key(self.stack, "Key", enable_key_rotation=True)
         self.default = MessageQueue(self.stack, "Orders")
@@ -59,18 +56,15 @@ class Sample:
         self.template = Template.from_stack(self.stack)
 
     def logical_id(self, queue: sqs.IQueue | None) -> str:
-        """Logical id of a queue."""
         assert isinstance(queue, sqs.Queue)
         child = queue.node.default_child
         assert isinstance(child, sqs.CfnQueue)
         return str(self.stack.get_logical_id(child))
 
     def queue(self, queue: sqs.IQueue | None) -> dict[str, Any]:
-        """Properties of a queue."""
         return dict(resources(self.template, "AWS::SQS::Queue")[self.logical_id(queue)])
 
     def policy(self, role: iam.Role) -> list[Any]:
-        """Statements of a role's default policy."""
         child = role.node.find_child("DefaultPolicy").node.default_child
         assert isinstance(child, iam.CfnPolicy)
         return list(statements(resources(self.template, "AWS::IAM::Policy")[self.stack.get_logical_id(child)]))
@@ -82,7 +76,6 @@ def _role(stack: cdk.Stack, name: str) -> iam.Role:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 

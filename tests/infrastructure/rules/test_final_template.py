@@ -125,11 +125,9 @@ class Mutation:
     rules: str = ""
 
     def __str__(self) -> str:
-        """The ID of its test."""
         return f"{self.build.__name__}/{self.path}:{self.name}={str(self.value)[:30]}"
 
     def override(self, cfn: cdk.CfnResource) -> None:
-        """Apply it as an override."""
         if self.value is None:
             cfn.add_property_deletion_override(self.name)
         elif self.name.startswith("/"):

@@ -52,7 +52,6 @@ class Shop:
     """A cluster with a proxy in one stack, and what uses them in another."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         app = App(context=flags())
         data = Stack(app, "Data")
         vpc = ec2.Vpc(data, "Vpc", max_azs=2)
@@ -122,7 +121,6 @@ def flat(value: Any) -> str:
 
 @pytest.fixture(scope="module")
 def shop() -> Shop:
-    """One synth for the module."""
     return Shop()
 
 

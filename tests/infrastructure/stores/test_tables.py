@@ -23,7 +23,6 @@ class Sample:
     """An inbox with a function that knows its TTL, and a table of the domain."""
 
     def __init__(self) -> None:
-        """Synthesize."""
         self.stack = make_stack()
         self.inbox = InboxTable(self.stack, "Inbox")
         self.function = make_function(self.stack)
@@ -57,7 +56,6 @@ class Sample:
         self.template = Template.from_stack(self.stack)
 
     def table(self, path: str) -> dict[str, Any]:
-        """A table with its policies."""
         return dict(self.template.find_resources("AWS::DynamoDB::Table")[self.logical_id(path)])
 
     def logical_id(self, path: str) -> str:
@@ -67,7 +65,6 @@ class Sample:
         return str(self.stack.get_logical_id(child))
 
     def policy(self, role: str) -> list[Any]:
-        """Statements of a role's default policy."""
         child = self.roles[role].node.find_child("DefaultPolicy").node.default_child
         assert isinstance(child, iam.CfnPolicy)
         return list(statements(resources(self.template, "AWS::IAM::Policy")[self.stack.get_logical_id(child)]))
@@ -75,7 +72,6 @@ class Sample:
 
 @pytest.fixture(scope="module")
 def sample() -> Sample:
-    """One synth for the module."""
     return Sample()
 
 

@@ -50,17 +50,14 @@ class FakeArchive:
                 yield read_archived(key, content)
 
     def count(self, queue: str, limit: int | None = None) -> int:
-        """How many there are."""
         return len(self._keys(queue)[:limit])
 
     def stored(self, delivery: Delivery) -> ArchivedMessage | None:
-        """What is stored of a message."""
         with self.faults.around("archive_read"):
             key = archive_key(delivery)
             return read_archived(key, self.objects[key]) if key in self.objects else None
 
     def remove(self, messages: Sequence[ArchivedMessage]) -> list[ArchivedMessage]:
-        """Remove messages."""
         with self.faults.around("archive_remove"):
             refused = [message for message in messages if message.id in self.refuse_removal]
             for message in messages:

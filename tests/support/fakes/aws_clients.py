@@ -12,12 +12,9 @@ from botocore.exceptions import ClientError
 
 
 class FakeSts:
-    """The account."""
-
     meta = SimpleNamespace(region_name="us-east-1")
 
     def get_caller_identity(self) -> dict[str, str]:
-        """Its number."""
         return {"Account": "123456789012"}
 
 
@@ -30,7 +27,6 @@ class FakeLambda:
     mapped_queue: str = ""
 
     def get_function_configuration(self, *, FunctionName: str) -> dict[str, Any]:  # noqa: N803 - boto3's name
-        """Describe a function."""
         if FunctionName not in self.functions:
             raise ClientError({"Error": {"Code": "ResourceNotFoundException"}}, "GetFunctionConfiguration")
         return self._configuration(FunctionName)
@@ -60,20 +56,15 @@ class _Pages:
 
 
 class QueueTags:
-    """The tags of a queue."""
-
     tags: Mapping[str, str] = {}
 
     def list_queue_tags(self, **_: str) -> dict[str, Any]:
-        """Read them."""
         return {"Tags": self.tags} if self.tags else {}
 
     def tag_queue(self, *, Tags: Mapping[str, str], **_: str) -> None:  # noqa: N803 - boto3's name
-        """Add some."""
         self.tags = {**self.tags, **Tags}
 
     def untag_queue(self, *, TagKeys: list[str], **_: str) -> None:  # noqa: N803 - boto3's name
-        """Remove some."""
         self.tags = {key: value for key, value in self.tags.items() if key not in TagKeys}
 
 
@@ -87,12 +78,10 @@ class FakeSqs(QueueTags):
     meta: SimpleNamespace = field(default_factory=lambda: SimpleNamespace(region_name="us-east-1"))
 
     def get_paginator(self, operation: str) -> Any:
-        """``list_queues``."""
         assert operation == "list_queues"
         return _Pages(lambda **_: [{"QueueUrls": list(self.queues)}, {}])
 
     def get_queue_attributes(self, *, QueueUrl: str, AttributeNames: list[str]) -> dict[str, Any]:  # noqa: N803, ARG002 - boto3's names
-        """Describe a queue."""
         error = "QueueDoesNotExist" if QueueUrl == self.missing else self.error
         if error is not None:
             raise ClientError({"Error": {"Code": error}}, "GetQueueAttributes")

@@ -29,7 +29,6 @@ class FakeInboxReader:
     faults: Faults = field(default_factory=Faults)
 
     def rows(self, keys: Sequence[str]) -> Mapping[str, InboxRow]:
-        """Rows by their keys."""
         wanted, found = list(dict.fromkeys(keys)), dict[str, InboxRow]()
         for start in range(0, len(wanted), BATCH_KEYS):
             with self.faults.around("get_rows"):
@@ -59,7 +58,6 @@ class FakeInboxReader:
     def changed_rows(
         self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
     ) -> Iterator[InboxRow]:
-        """Rows that were changed since a time."""
         with self.faults.around("scan"):
             rows = list(self.rows_by_key.values())
         for row in rows:

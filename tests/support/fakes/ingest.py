@@ -22,7 +22,6 @@ BUCKET = "ingest"
 
 
 def etag_of(content: bytes) -> str:
-    """The entity tag of some content."""
     return hashlib.md5(content, usedforsecurity=False).hexdigest()
 
 
@@ -76,7 +75,6 @@ class FakeBucket:
     # --- What users of the bucket do: each returns the event's record -----------------------------------------------
 
     def put(self, key: str, content: bytes, *, kind: str = "ObjectCreated:Put") -> dict[str, Any]:
-        """Write an object."""
         version = Version(f"v{self._next()}" if self.versioned else None, content, self.clock.now())
         kept = self.versions.get(key, []) if self.versioned else []
         self.versions[key] = [*kept, version]
@@ -102,7 +100,6 @@ class FakeBucket:
         return self._record("ObjectRemoved:Delete", key, {"versionId": version.version_id})
 
     def current(self, key: str) -> ObjectState | None:
-        """The object as it is."""
         kept = self.versions.get(key, [])
         return kept[-1].state if kept else None
 
@@ -135,7 +132,6 @@ class FakeBucket:
     def head(
         self, *, bucket: str, key: str, version_id: str | None = None, etag: str | None = None
     ) -> StoredObject | None:
-        """Look at an object."""
         with self.faults.around("head"):
             version = self._find(bucket, key, version_id, etag)
             return None if version is None else replace(_info(version), is_archived=key in self.archived)
@@ -149,7 +145,6 @@ class FakeBucket:
         etag: str | None = None,
         checksum: bool = False,
     ) -> OpenedObject:
-        """Start reading an object."""
         with self.faults.around("open"):
             version = self._find(bucket, key, version_id, etag)
             if version is None:
@@ -174,7 +169,6 @@ class FakeBucket:
     # --- ObjectListing ----------------------------------------------------------------------------------------------
 
     def pages(self, *, bucket: str, prefix: str = "", start_after: str = "") -> Iterator[Sequence[ListedObject]]:
-        """List objects."""
         assert bucket == BUCKET
         while True:
             with self.faults.around("page"):

@@ -47,7 +47,6 @@ class FakeListing:
             start_after = page[-1].key
 
     def add(self, bucket: str, keys: Iterable[str], *, at: float = START, size: int = 1) -> None:
-        """Put objects into the bucket."""
         for key in keys:
             self.objects[bucket, key] = ListedObject(
                 key=key, content_length=size, etag=f"etag-of-{key}", last_modified=datetime.fromtimestamp(at, UTC)

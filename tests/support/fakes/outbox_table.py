@@ -45,7 +45,6 @@ class FakeOutboxTable(OutboxItems):
     # --- Reads ------------------------------------------------------------------------------------------------------
 
     def rows(self, keys: Sequence[str], tx: object = None) -> Mapping[str, OutboxRow]:  # noqa: ARG002 - it is not needed
-        """Rows by their keys."""
         with self.faults.around("rows"), self._lock:
             return {key: self.items[key] for key in keys if key in self.items}
 
@@ -66,15 +65,12 @@ class FakeOutboxTable(OutboxItems):
         return iter(rows)
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
-        """Rows of a tenant."""
         return iter([row for row in self.items.values() if row.tenant_id == tenant_id])
 
     def delete(self, key: str) -> None:
-        """Delete a row."""
         del self.items[key]
 
     def end_backoff(self, key: str, *, now: float) -> bool:
-        """Make a pending row due."""
         with self.faults.around("end_backoff"), self._lock:
             row = self.items.get(key)
             if row is None or row.state != "PENDING" or row.due_at <= now:
@@ -83,7 +79,6 @@ class FakeOutboxTable(OutboxItems):
             return True
 
     def leases(self, run: Run) -> ItemLeases:
-        """The leases of a relay's run."""
         return ItemLeases(self, run)
 
     def wait(self, seconds: float) -> bool:  # noqa: ARG002 - the stream reports new rows
@@ -93,7 +88,6 @@ class FakeOutboxTable(OutboxItems):
     # --- Leases -----------------------------------------------------------------------------------------------------
 
     def lease_row(self, key: str, *, owner: str, now: float, until: float) -> OutboxRow | None:
-        """The right to send a row."""
         with self.faults.around("lease_row"), self._lock:
             row = self.items.get(key)
             if row is None or row.state != "PENDING" or row.due_at > now:
@@ -104,7 +98,6 @@ class FakeOutboxTable(OutboxItems):
             return self.items[key]
 
     def lease_group(self, key: str, *, owner: str, now: float, until: float) -> Group | None:
-        """The right to send a group's rows."""
         with self.faults.around("lease_group"), self._lock:
             group = self.groups.get(key)
             if group is None or (group.owner not in {None, owner} and group.lease_until > now):
@@ -113,7 +106,6 @@ class FakeOutboxTable(OutboxItems):
             return self.groups[key]
 
     def release_group(self, key: str, *, owner: str, emptied: bool, ttl: int) -> bool:
-        """The end of a lease."""
         assert not emptied or ttl > 0
         with self.faults.around("release_group"), self._lock:
             group = self.groups.get(key)
@@ -125,7 +117,6 @@ class FakeOutboxTable(OutboxItems):
     # --- What became of a row ---------------------------------------------------------------------------------------
 
     def settle_row(self, row: OutboxRow, *, owner: str | None) -> bool:
-        """What became of a pending row."""
         with self.faults.around("settle_row"), self._lock:
             present = self.items.get(row.key)
             if present is None or present.state != "PENDING" or (owner is not None and present.owner != owner):

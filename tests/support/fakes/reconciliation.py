@@ -17,7 +17,6 @@ class FakeCheckpoint:
     until: float = 0.0
 
     def take(self, *, owner: str, now: float, until: float) -> str | None:
-        """Take the lease."""
         with self.faults.around("take"):
             if self.until > now and self.owner != owner:
                 return None

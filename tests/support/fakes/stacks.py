@@ -22,7 +22,6 @@ class FakeStacks:
         return self
 
     def paginate(self) -> Iterator[dict[str, Any]]:
-        """All stacks."""
         if self.denied:
             raise ClientError({"Error": {"Code": "AccessDenied"}}, "DescribeStacks")
         for name, outputs in self.outputs.items():

@@ -11,8 +11,6 @@ from claim_check.telemetry import Level
 
 @dataclass(frozen=True)
 class LogLine:
-    """One log line."""
-
     level: Level
     event: str
     fields: dict[str, str | float]

@@ -42,7 +42,6 @@ class FakeUploadStore(InMemoryObjects):
         tags: Mapping[str, str],
         expires_seconds: int,
     ) -> SignedPut:
-        """Sign a PUT."""
         with self.faults.around("sign_put"):
             headers = {
                 "content-length": str(content_length),
@@ -57,13 +56,11 @@ class FakeUploadStore(InMemoryObjects):
             return SignedPut(url=url, headers=headers)
 
     def tags(self, *, bucket: str, key: str, version_id: str | None) -> Mapping[str, str]:
-        """Tags of an object."""
         with self.faults.around("tags"):
             self._require(bucket, key, version_id)
             return dict(self.tag_sets.get((bucket, key), {}))
 
     def replace_tags(self, *, bucket: str, key: str, version_id: str | None, tags: Mapping[str, str]) -> None:
-        """Give an object these tags."""
         with self.faults.around("replace_tags"):
             self._require(bucket, key, version_id)
             self.tag_sets[bucket, key] = dict(tags)

@@ -14,7 +14,6 @@ class InMemoryEndpoints:
     """An `EndpointTable`, whose breakers can be switched off."""
 
     def __init__(self, *urls: str, breaks: bool = True) -> None:
-        """Register endpoints of the tenant."""
         self.rows: dict[str, Endpoint] = {}
         self._histories: dict[tuple[str, str, str], list[HistoryEntry]] = {}
         self._breaks = breaks
@@ -22,36 +21,29 @@ class InMemoryEndpoints:
             self.add(Endpoint(key=TENANT, endpoint_id=f"e-{number}", url=url))
 
     def add(self, endpoint: Endpoint) -> None:
-        """As DynamoDbEndpoints."""
         self.rows[endpoint.endpoint_id] = endpoint
 
     def of(self, tenant_id: str) -> Sequence[Endpoint]:
-        """All of them."""
         return [one for one in self.rows.values() if one.key == tenant_id]
 
     def find(self, _: str, endpoint_id: str) -> Endpoint | None:
-        """One of them."""
         return self.rows.get(endpoint_id)
 
     def take_turn(self, endpoint: Endpoint, *, until: float) -> bool:
-        """As DynamoDbEndpoints."""
         if self.rows[endpoint.endpoint_id].open_until != endpoint.open_until:
             return False
         self._change(endpoint, open_until=until, next_rank=None)
         return True
 
     def reserve_turn(self, endpoint: Endpoint, rank: str) -> None:
-        """As DynamoDbEndpoints."""
         row = self.rows[endpoint.endpoint_id]
         if row.failures and (row.next_rank is None or row.next_rank > rank):
             self._change(endpoint, next_rank=rank)
 
     def mark_slow(self, endpoint: Endpoint) -> None:
-        """As DynamoDbEndpoints."""
         self._change(endpoint, last_answer=TIMEOUT)
 
     def record_failure(self, endpoint: Endpoint, answer: str, *, now: float, open_until: float | None) -> None:
-        """As DynamoDbEndpoints."""
         row = self.rows[endpoint.endpoint_id]
         self._change(
             endpoint,
@@ -62,15 +54,12 @@ class InMemoryEndpoints:
         )
 
     def record_success(self, endpoint: Endpoint, answer: str, *, now: float) -> None:
-        """As DynamoDbEndpoints."""
         self._change(endpoint, last_answer=answer, answered_at=now, failures=0, next_rank=None)
 
     def add_history(self, endpoint: Endpoint, delivery_id: str, entry: HistoryEntry, **_: int) -> None:
-        """As DynamoDbEndpoints."""
         self._histories.setdefault((endpoint.key, endpoint.endpoint_id, delivery_id), []).append(entry)
 
     def history(self, tenant_id: str, endpoint_id: str, delivery_id: str) -> list[HistoryEntry]:
-        """As DynamoDbEndpoints."""
         return list(dict.fromkeys(self._histories.get((tenant_id, endpoint_id, delivery_id), [])))
 
     def _change(self, endpoint: Endpoint, **changes) -> None:

@@ -29,7 +29,6 @@ class Pager:
     """Counts minutes from the deployment."""
 
     def __init__(self, account):
-        """Start to sample the queues."""
         self._account = account
         self._samples = defaultdict(list)
         self._sampled_minute = None
@@ -45,11 +44,9 @@ class Pager:
 
     @property
     def minute(self):
-        """The current one."""
         return self._minute_of(self._account.clock.now())
 
     def put(self, namespace, name, value=1, **dimensions):
-        """Report one of AWS's metrics."""
         self._samples[_key(namespace, name, dimensions)].append(Sample(self.minute, value))
 
     def sample_queues(self):

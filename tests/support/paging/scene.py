@@ -52,17 +52,14 @@ class Scene:
         return self.account.every(TRAFFIC[traffic], self.send)
 
     def publish(self, payload=b"small", **fields):
-        """Publish an event from an application."""
         if self.queue.fifo:
             fields["group_id"] = "group"
         self.shop.publish(fields.pop("message_id", self._next_id()), payload, **fields)
 
     def drop_file(self):
-        """Add an object to the ingest's bucket."""
         self.account.aws.s3.put_object(Bucket="ingest", Key=self._next_id(), Body=b"small")
 
     def invoke_producer(self):
-        """Publish through the producer function."""
         self.account.function("producer").invoke({"tenantId": TENANT, "eventType": "OrderPlaced", "payload": {}})
 
     def confirm_upload(self):
@@ -74,7 +71,6 @@ class Scene:
         self.pager.put("AWS/ApiGateway", "5xx", has_failed, ApiId=stage["ApiId"], Stage=stage["StageName"])
 
     def stage(self):
-        """Commit an event to the outbox."""
         stack = self.account.stack
         with self.account.process(stack.resolve(stack.template["Metadata"]["StageEnvironment"])):
             outbox = Outbox.from_environment()

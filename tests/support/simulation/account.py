@@ -52,11 +52,9 @@ class Timer:
     action: Callable[[], object]
 
     def due_at(self):
-        """When the next call is."""
         return self.next_at
 
     def run(self):
-        """Make that call."""
         self.next_at += self.seconds
         self.action()
 

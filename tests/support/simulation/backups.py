@@ -19,13 +19,11 @@ class Backup:
     """One backup. ``cleanup`` is an ``ExitStack`` for the connections to the restored database."""
 
     def __init__(self, shop, cleanup):
-        """Nothing is saved yet."""
         self._shop = shop
         self._cleanup = cleanup
         self._tables = shop.account.tables
 
     def take(self):
-        """Save the inbox and the handler's table."""
         if self._shop.database_url:
             self._dump = run_program("pg_dump", "--format=custom", self._shop.database_url)
         else:
@@ -69,6 +67,6 @@ def _with_restored_inbox(stack, *, inner):
 
 def run_program(program, *arguments, content=None):
     """Run one of PostgreSQL's programs, and return its output."""
-    return subprocess.run(  # noqa: S603 - the test server's own programs
+    return subprocess.run(
         [programs_folder() / program, *arguments], input=content, stdout=subprocess.PIPE, check=True
     ).stdout

@@ -62,7 +62,6 @@ class Buckets:
         ]
 
     def expire(self):
-        """Apply the lifecycle rules."""
         for (bucket, key), versions in list(self.objects.items()):
             for version_id, version in list(versions.items()):
                 if self._expires_at(bucket, key, version) > self._clock.now():

@@ -43,7 +43,6 @@ class Function:
     """
 
     def __init__(self, account, logical_id, properties):
-        """It starts with its first invocation."""
         self.name = logical_id
         self.arn = account.stack.arn(logical_id)
         self.entry_point = properties.get("Handler", "").rpartition(".")[2]
@@ -56,7 +55,6 @@ class Function:
         self._ends_at = 0
 
     def configuration(self):
-        """As Lambda describes it."""
         return self._properties | {"FunctionName": self.name, "FunctionArn": self.arn}
 
     def restart(self):
@@ -64,7 +62,6 @@ class Function:
         self._handler = None
 
     def invoke(self, event):
-        """Call it, and return the `Invocation`."""
         now = self._account.clock.now
         invocation = Invocation(at=now(), function=self.name, event=event)
         self._ends_at = invocation.at + self.timeout
@@ -87,7 +84,6 @@ class Function:
         return invocation
 
     def remaining_seconds(self):
-        """Until the current invocation times out."""
         return self._ends_at - self._account.clock.now()
 
     def time_out(self):
@@ -113,7 +109,6 @@ class QueueMapping(_Mapping):
     """Polls a queue, one batch at a time and without a batching window."""
 
     def due_at(self):
-        """When there can be something to deliver."""
         queue = self._account.sqs.queue(self._source)
         now = self._account.clock.now()
         if queue.receivable():
@@ -139,11 +134,9 @@ class StreamMapping(_Mapping):
     """Delivers each record of a table's stream once."""
 
     def due_at(self):
-        """When there is something to deliver."""
         return self._account.clock.now() if self._stream() else math.inf
 
     def run(self):
-        """Deliver the records that haven't expired."""
         oldest = self._account.clock.now() - _STREAM_RETENTION
         records = [record for record in self._stream() if record["dynamodb"]["ApproximateCreationDateTime"] > oldest]
         self._stream().clear()
@@ -155,7 +148,6 @@ class StreamMapping(_Mapping):
 
 
 def lambda_record(queue, message):
-    """A received message, as Lambda passes it."""
     attributes = {}
     for name, attribute in message.attributes.items():
         attributes[name] = {"dataType": attribute["DataType"], "stringValue": attribute.get("StringValue")}

@@ -33,13 +33,11 @@ class Invariants:
     """
 
     def __init__(self, shop):
-        """Nothing may be repeated yet."""
         self.repeats = set()
         self._shop = shop
         self._account = shop.account
 
     def check(self):
-        """Fail if one doesn't hold."""
         self._messages_have_their_payloads()
         self._nothing_is_applied_twice()
         for function in self._account.functions.values():

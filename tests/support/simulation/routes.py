@@ -31,7 +31,6 @@ class Routes:
     """
 
     def __init__(self, sqs):
-        """There are none yet."""
         self.rules = {}
         self._subscriptions = []
         self._sqs = sqs

@@ -25,8 +25,6 @@ LARGE = b"x" * 300_000
 
 
 class Broken(PermanentError):
-    """The handler's bug."""
-
     code = "Broken"
 
 
@@ -66,7 +64,6 @@ def inline(size=5):
 
 
 def event(message_id, payload=LARGE, **fields):
-    """An event of the shop."""
     content_type = "text/csv" if payload.startswith(csv_file(0)) else "text/plain"
     if payload.startswith(b"{"):  # only JSON travels inline
         content_type = "application/json"
@@ -84,7 +81,6 @@ class Shop:
     """
 
     def __init__(self, account, monkeypatch):
-        """Nothing is deployed yet."""
         self.account = account
         self.error = None
         self.good_rows = 0
@@ -102,17 +98,14 @@ class Shop:
 
     @property
     def settings(self):
-        """Those of the consumer."""
         return ConsumerSettings.from_environment(self.account.function("consumer").variables)
 
     @property
     def queue(self):
-        """The pipeline's queue."""
         return self.account.sqs.queue(self.settings.queue_url)
 
     @property
     def dlq(self):
-        """Its dead-letter queue."""
         return self.account.sqs.queue(self.settings.dlq_url)
 
     def publish(self, message_id, payload=LARGE, **fields):
@@ -129,7 +122,6 @@ class Shop:
         self.error = None
 
     def report(self, command, *arguments):
-        """What a command prints with ``--json``."""
         return json.loads(self.account.cli(command, *arguments, "--json").stdout)
 
     def applied(self):

@@ -32,7 +32,6 @@ class Message:
         return f"{self.id}/{self.receives}"
 
     def to_api(self):
-        """As ``ReceiveMessage`` returns it."""
         counters = {"SentTimestamp": str(int(self.sent_at * 1000)), "ApproximateReceiveCount": str(self.receives)}
         return {
             "MessageId": self.id,
@@ -52,7 +51,6 @@ class Queue:
     """
 
     def __init__(self, sqs, *, name, url, arn):
-        """It's empty."""
         self.name = name
         self.url = url
         self.arn = arn
@@ -85,7 +83,6 @@ class Queue:
         return [message for message in self.messages if message.visible_at <= now]
 
     def in_flight(self):
-        """The messages that a receive has hidden."""
         now = self._now()
         return [message for message in self.messages if message.visible_at > now and message.receives]
 
@@ -148,13 +145,11 @@ class Queue:
         self._messages = [message for message in self._messages if message.receipt_handle != receipt_handle]
 
     def hide(self, receipt_handle, seconds):
-        """Change a visibility timeout."""
         for message in self._messages:
             if message.receipt_handle == receipt_handle:
                 message.visible_at = self._now() + seconds
 
     def purge(self):
-        """Delete all messages."""
         self._messages = []
 
     def _move(self, message, dlq):
@@ -169,10 +164,7 @@ class Queue:
 
 
 class Sqs:
-    """All queues, by name."""
-
     def __init__(self, clock):
-        """There are none yet."""
         self.now = clock.now
         self.queues = {}
 

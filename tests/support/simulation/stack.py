@@ -63,7 +63,6 @@ class Stack:
         return self._with_database(value)
 
     def name(self, logical_id):
-        """The name of a resource."""
         resource = self._resources[logical_id]
         properties = resource.get("Properties", {})
         if resource["Type"] == "AWS::S3::Bucket":
@@ -72,14 +71,12 @@ class Stack:
         return f"{logical_id}.fifo" if is_fifo else logical_id
 
     def arn(self, logical_id):
-        """The ARN of a resource."""
         service = self._resources[logical_id]["Type"].split("::")[1].lower()
         if service == "s3":
             return f"arn:aws:s3:::{self.name(logical_id)}"
         return f"arn:aws:{service}:{REGION}:{ACCOUNT_ID}:{_ARN_PREFIXES.get(service, '')}{self.name(logical_id)}"
 
     def ref(self, logical_id):
-        """What ``Ref`` returns."""
         if logical_id not in self._resources:
             return _PSEUDO_PARAMETERS.get(logical_id, logical_id)
         match self._resources[logical_id]["Type"]:

@@ -18,7 +18,6 @@ class Tables:
     """
 
     def __init__(self, client, clock):
-        """There are no tables yet."""
         self.ttl_delay = 0
         self.streams = defaultdict(list)
         self.properties = {}
@@ -41,11 +40,9 @@ class Tables:
         self._client.create_table(TableName=name, **self.properties[name])
 
     def items(self, table):
-        """All items of a table."""
         return listed(self._client, "scan", "Items", TableName=table)
 
     def expire(self):
-        """Delete the items whose TTL has passed."""
         for table, properties in self.properties.items():
             if "TimeToLiveSpecification" not in properties:
                 continue

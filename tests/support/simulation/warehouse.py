@@ -91,7 +91,6 @@ class Warehouse:
             account.functions[name].enabled = account.functions[name].entry_point == "outbox_relay"
 
     def consumer(self, name):
-        """A pipeline's function."""
         variable = ConsumerSettings.variable("consumer")
         return next(one for one in self.account.functions.values() if one.variables.get(variable) == name)
 
@@ -111,7 +110,6 @@ class Warehouse:
         self.account.wait(minutes=1)
 
     def book_in_application(self, group, name):
-        """Book an order outside a handler."""
         variables = self.consumer("bookings").variables
         with self.account.process(variables), StagingOutbox.from_environment().transaction() as tx:
             self._book(tx, group, name, event_type="ShippedByHand")
@@ -129,7 +127,6 @@ class Warehouse:
         return lists
 
     def dump(self):
-        """Return a backup of the whole database."""
         if self.database_url:
             return run_program("pg_dump", "--format=custom", self.database_url)
         tables = self.account.tables

@@ -39,7 +39,6 @@ class Bucket:
     """Answers the requests of a real client: it denies each write whose encryption headers are not the required."""
 
     def __init__(self, default: dict[str, str], *, required: bool = True) -> None:
-        """Create a bucket with this default encryption."""
         self.default = default
         self.required = default if required else {}
         self.lookup_error: tuple[int, str] | None = None

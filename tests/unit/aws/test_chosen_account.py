@@ -230,7 +230,7 @@ for os.environ["AWS_PROFILE"] in ("default", "other"):
     claim_check.Producer.from_stack("Billing")
 assert "boto3" not in sys.modules
 """
-    done = subprocess.run([sys.executable, "-Werror", "-c", program], capture_output=True, text=True, check=True)  # noqa: S603 - our own program
+    done = subprocess.run([sys.executable, "-Werror", "-c", program], capture_output=True, text=True, check=True)
     assert (done.stdout, done.stderr.count("boto3_session")) == ("", 1)
 
 

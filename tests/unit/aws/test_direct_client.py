@@ -48,7 +48,6 @@ class Server(ThreadingHTTPServer):
     connection: socket.socket
 
     def senders(self) -> list[str]:
-        """Who sent each request."""
         return ["direct" if headers["User-Agent"] == USER_AGENT else "client" for headers, _ in self.requests]
 
 
@@ -59,7 +58,6 @@ class Answers(BaseHTTPRequestHandler):
     server: Server
 
     def do_POST(self) -> None:
-        """Answer."""
         self.server.requests.append((self.headers, self.rfile.read(int(self.headers["Content-Length"]))))
         status, body, crc = self.server.answers.pop(0) if self.server.answers else (200, b"{}", None)
         self.close_connection, self.server.connection = not status, self.connection
@@ -336,7 +334,7 @@ def test_calls_fall_back_to_botocore_if_one_of_its_internals_is_missing(server: 
         "from claim_check.aws import session, wiring\n"
         "wiring._client(session.shared(), 'dynamodb', direct=True).put_item(TableName='inbox', Item={})"
     )
-    subprocess.run([sys.executable, "-c", program], check=True)  # noqa: S603 - our own
+    subprocess.run([sys.executable, "-c", program], check=True)
     assert server.senders() == ["client"]
 
 

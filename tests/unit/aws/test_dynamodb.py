@@ -58,14 +58,12 @@ LASTING = [
 
 @pytest.fixture(scope="module")
 def client() -> Any:
-    """One client for all."""
     session: Any = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
     return session.client("dynamodb", config=config_for("dynamodb"))
 
 
 @pytest.fixture
 def stub(client: Any) -> Iterator[Stubber]:
-    """Answers in place of DynamoDB."""
     with Stubber(client) as stubber:
         yield stubber
         stubber.assert_no_pending_responses()
@@ -73,7 +71,6 @@ def stub(client: Any) -> Iterator[Stubber]:
 
 @pytest.fixture
 def inbox(client: Any) -> DynamoDbInbox:
-    """The adapter."""
     return DynamoDbInbox(client, "inbox")
 
 

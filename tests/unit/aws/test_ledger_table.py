@@ -37,19 +37,16 @@ def _client(service: str) -> Any:
 
 @pytest.fixture(scope="module")
 def dynamodb() -> Any:
-    """One client for all."""
     return _client("dynamodb")
 
 
 @pytest.fixture(scope="module")
 def s3() -> Any:
-    """One client for all."""
     return _client("s3")
 
 
 @pytest.fixture
 def tables(dynamodb: Any) -> Iterator[Stubber]:
-    """Answers in place of DynamoDB."""
     with Stubber(dynamodb) as stubber:
         yield stubber
         stubber.assert_no_pending_responses()
@@ -57,14 +54,12 @@ def tables(dynamodb: Any) -> Iterator[Stubber]:
 
 @pytest.fixture
 def objects(s3: Any) -> Iterator[Stubber]:
-    """Answers in place of S3."""
     with Stubber(s3) as stubber:
         yield stubber
         stubber.assert_no_pending_responses()
 
 
 def cancelled(stub: Stubber, *reasons: dict[str, Any]) -> None:
-    """Let the transaction be cancelled."""
     stub.add_client_error(
         "transact_write_items",
         "TransactionCanceledException",

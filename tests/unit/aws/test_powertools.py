@@ -141,7 +141,7 @@ def test_envelope_log_fields_omit_the_object_key_and_the_payload() -> None:
 
 def printed_by(script: str) -> set[str]:
     command = [sys.executable, "-c", script]
-    found = subprocess.run(command, capture_output=True, text=True, check=True)  # noqa: S603 - scripts of our own
+    found = subprocess.run(command, capture_output=True, text=True, check=True)
     return set(found.stdout.split())
 
 

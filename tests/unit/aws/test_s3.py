@@ -42,13 +42,11 @@ def new_client() -> Any:
 
 @pytest.fixture(scope="module")
 def client() -> Any:
-    """One client for all."""
     return new_client()
 
 
 @pytest.fixture
 def stub(client: Any) -> Iterator[Stubber]:
-    """Answers in place of S3."""
     with Stubber(client) as stubber:
         yield stubber
         stubber.assert_no_pending_responses()
@@ -178,15 +176,10 @@ def test_a_get_request_is_sent_to_find_the_cause_when_a_head_request_fails_with_
 
 
 class Failing:
-    """A client that cannot reach S3."""
-
     def __init__(self, error: BotoCoreError) -> None:
-        """Fail with ``error``."""
         self._error = error
 
     def __getattr__(self, name: str) -> Any:
-        """Every call fails."""
-
         def call(**_: object) -> None:
             raise self._error
 
@@ -380,7 +373,6 @@ class Raw(io.BytesIO):
     error: Exception | None = None
 
     def read(self, size: int | None = -1, /) -> bytes:
-        """Read, then break."""
         piece = super().read(size)
         if not piece and self.error is not None:
             raise self.error
@@ -412,13 +404,11 @@ class Sent:
     """What went over the wire, with S3's answer to it."""
 
     def __init__(self, client: Any, answer: bytes = b"") -> None:
-        """Listen to a client."""
         self.requests: list[Any] = []
         self._content = answer
         client.meta.events.register("before-send.s3.*", self.answer)
 
     def answer(self, request: Any, **_: object) -> AWSResponse:
-        """Take a request down and answer 200."""
         self.requests.append(request)
         raw: Any = urllib3.HTTPResponse(io.BytesIO(self._content), preload_content=False)
         headers = HTTPHeaders()

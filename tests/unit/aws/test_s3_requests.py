@@ -90,7 +90,6 @@ class Unreadable(io.BytesIO):
     """Fails as the library's readers do if a file changes."""
 
     def read(self, *_):
-        """Fail."""
         raise PublishError("the file has changed")
 
     readinto = read

@@ -23,14 +23,13 @@ from claim_check.payloads.room import Room
 from claim_check.testing import InMemoryObjects
 from tests.support.forks import FORKS_WITH_THREADS, in_child
 
-CONTENT = random.Random(1).randbytes(2 * MIB + 5)  # noqa: S311 - the same in every run
+CONTENT = random.Random(1).randbytes(2 * MIB + 5)
 
 
 class Bucket(ThreadingHTTPServer):
     """Has one object. A response ends after the next number of bytes in ``cuts``; the last number stays."""
 
     def __init__(self):
-        """Serve `CONTENT` without a cut."""
         super().__init__(("127.0.0.1", 0), Get)
         self.content = CONTENT
         self.etag = '"first"'

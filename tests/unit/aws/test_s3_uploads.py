@@ -40,7 +40,6 @@ PINNED = {
 
 @pytest.fixture(autouse=True)
 def no_own_aws(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whatever the environment says."""
     for name in ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "AWS_PROFILE", "AWS_CA_BUNDLE"):
         monkeypatch.delenv(name, raising=False)
 
@@ -58,7 +57,6 @@ def session() -> boto3.Session:
 
 
 def sign(store: S3ObjectStore | None = None) -> SignedPut:
-    """A grant."""
     clients = Clients(session())
     return (store or S3ObjectStore(clients.s3, signer=clients.s3_signing)).sign_put(
         **PLACE,
@@ -173,7 +171,6 @@ def stub() -> Iterator[Stubber]:
 
 
 def on(stub: Stubber) -> S3ObjectStore:
-    """A store on stubbed calls."""
     client: Any = stub.client
     return S3ObjectStore(client)
 

@@ -20,14 +20,12 @@ URL = "https://sqs.eu-west-1.amazonaws.com/0/documents"
 
 @pytest.fixture(scope="module")
 def client() -> Any:
-    """One client for all."""
     session: Any = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
     return session.client("sqs", config=config_for("sqs"))
 
 
 @pytest.fixture
 def stub(client: Any) -> Iterator[Stubber]:
-    """Answers in place of SQS."""
     with Stubber(client) as stubber:
         yield stubber
         stubber.assert_no_pending_responses()
@@ -105,7 +103,7 @@ def test_a_failed_send_request_maps_to_the_right_error(
 
 
 @pytest.mark.parametrize("whole_call", [False, True], ids=["entry", "call"])
-def test_a_send_rejected_after_an_sdk_retry_is_reported_as_retryable(whole_call: bool) -> None:  # noqa: FBT001 - a case
+def test_a_send_rejected_after_an_sdk_retry_is_reported_as_retryable(whole_call: bool) -> None:
     """The SDK repeats a call by itself; the first one may have been accepted."""
     repeated: Any = {"RetryAttempts": 1, "HTTPStatusCode": 400}
     refused = {"Id": "0", "Code": "AccessDenied", "SenderFault": True}

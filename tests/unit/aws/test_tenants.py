@@ -31,7 +31,6 @@ class Services:
     """STS, which names each key as its session, and S3, which notes who asked for which object."""
 
     def __init__(self, *, valid: timedelta = timedelta(hours=1)) -> None:
-        """Answer the requests of new clients."""
         session = boto3.Session(aws_access_key_id="own", aws_secret_access_key="secret", region_name="eu-west-1")
         self.clients = Clients(session)
         self.assumed: list[dict[str, str]] = []

@@ -29,12 +29,10 @@ FILTERS = st.builds(KeyFilter, prefix=SHORT, suffix=SHORT)
 
 
 def matches(one: KeyFilter, key: str) -> bool:
-    """Whether S3 notifies of a key."""
     return key.startswith(one.prefix) and key.endswith(one.suffix)
 
 
 def checked(*filters: KeyFilter) -> list[str]:
-    """What is wrong with filters."""
     mistakes = Mistakes("test")
     check_filters(mistakes, filters)
     try:

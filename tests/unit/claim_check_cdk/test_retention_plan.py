@@ -17,7 +17,6 @@ SECONDS = st.integers(min_value=0, max_value=400 * DAY)
 
 
 def plans() -> st.SearchStrategy[RetentionPlan]:
-    """Any plan."""
     return st.builds(
         RetentionPlan,
         source=SECONDS,

@@ -25,7 +25,6 @@ from tests.support.harness import settings
 
 
 def sizings() -> st.SearchStrategy[Sizing]:
-    """Any sizing."""
     return st.builds(
         Sizing,
         access=st.sampled_from(get_args(PayloadAccess)),

@@ -175,7 +175,6 @@ def test_a_malformed_message_still_reaches_the_dlq_after_a_consumer_crash(world:
 
 @pytest.fixture
 def world() -> Fakes:
-    """One pipeline."""
     return Fakes()
 
 

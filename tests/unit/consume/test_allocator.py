@@ -57,7 +57,7 @@ print(peak_bytes() - before)
 def test_a_large_payloads_memory_is_returned_before_the_next_thread_reads_one(size, in_cycle):
     """The allocator's settings and the peak belong to the process, so this needs a new one."""
     command = [sys.executable, "-c", TEN_THREADS, str(size), str(in_cycle)]
-    growth = int(subprocess.check_output(command, cwd=Path(__file__).parents[3] / "lambda_src"))  # noqa: S603 - our own code
+    growth = int(subprocess.check_output(command, cwd=Path(__file__).parents[3] / "lambda_src"))
     assert size / 2 < growth < 2 * size
 
 
@@ -113,7 +113,7 @@ print(peak_bytes() - before, phases.count("start"), allocator.unmap_large_blocks
 def twenty_messages(size, handler):
     """Return the growth of the peak, the number of garbage collections, and whether glibc was tuned."""
     command = [sys.executable, "-c", ONE_AT_A_TIME, str(size), handler]
-    output = subprocess.check_output(command, cwd=Path(__file__).parents[3] / "lambda_src")  # noqa: S603 - our own code
+    output = subprocess.check_output(command, cwd=Path(__file__).parents[3] / "lambda_src")
     return tuple(map(int, output.split()))
 
 

@@ -336,7 +336,6 @@ def test_the_message_age_metric_is_the_time_since_the_message_was_sent(world: Fa
 
 
 def failing_on(*failing: Sent, error: Exception | None = None) -> Handler:
-    """A handler that fails on some messages."""
     names = {one.envelope.message_id for one in failing}
 
     def handler(message: Message, tx: Transaction) -> None:
@@ -439,7 +438,6 @@ def test_the_function_raises_when_an_outage_stops_every_fifo_group(fifo: Fakes) 
 
 
 def failing(_: Message, __: Transaction) -> None:
-    """A handler."""
     raise ValueError("no")
 
 

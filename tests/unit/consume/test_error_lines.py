@@ -53,7 +53,6 @@ class Told(Fakes):
     log: io.StringIO = field(default_factory=io.StringIO)
 
     def __post_init__(self) -> None:
-        """Log in earnest."""
         super().__post_init__()
         logger = Logger(service=f"documents-{uuid.uuid4()}", stream=self.log, location=None)
         self.telemetry = PowertoolsTelemetry(service="documents", logger=logger)  # type: ignore[assignment]  # the real one
@@ -66,16 +65,13 @@ class Told(Fakes):
 
     @staticmethod
     def key_of(envelope: Envelope) -> str:
-        """Where its payload is."""
         key: str = getattr(envelope.payload, "key")  # noqa: B009 - of a claim
         return key
 
     def post(self, envelope: Envelope) -> None:
-        """Send an event, traced."""
         self.send(envelope, trace_header=TRACE)
 
     def error_lines(self) -> list[dict[str, Any]]:
-        """What was logged with an error code."""
         lines = [json.loads(line) for line in self.log.getvalue().splitlines()]
         return [line for line in lines if "errorCode" in line]
 

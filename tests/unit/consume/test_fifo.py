@@ -53,7 +53,6 @@ SHORT_SECONDS = int(REMAINING_SECONDS) + LEASE_SLACK_SECONDS
 
 @pytest.fixture
 def fifo() -> Fakes:
-    """A pipeline on a FIFO queue."""
     return Fakes(fifo=True)
 
 
@@ -126,7 +125,7 @@ def test_only_the_poison_message_of_a_group_is_dead_lettered(fifo: Fakes, error:
 
 
 @pytest.mark.parametrize("allowed", [False, True], ids=["as on a standard queue", "as on a FIFO queue"])
-def test_a_message_behind_many_failing_ones_needs_a_higher_max_receive_count(fifo: Fakes, allowed: bool) -> None:  # noqa: FBT001 - a parameter
+def test_a_message_behind_many_failing_ones_needs_a_higher_max_receive_count(fifo: Fakes, allowed: bool) -> None:
     """SQS counts a receive of the follower for every attempt at each of the nine before it."""
     attempts = 8
     backstop = retry.receive_count_for(Backoff(), attempts_ahead=attempts if allowed else 0)
@@ -397,7 +396,6 @@ def test_a_batch_is_processed_even_if_shortening_its_visibility_fails(fifo: Fake
 
 
 def copies(world: Fakes) -> list[StoredMessage]:
-    """What is in the DLQ."""
     return world.queue.messages(world.dlq_url)
 
 
@@ -565,7 +563,6 @@ def movement(name: str | None = None, **fields: Any) -> Event:
 
 
 def outgoing(world: Fakes) -> list[OutgoingMessage]:
-    """Every entry of every call."""
     return [message for batch in world.queue.batches for message in batch]
 
 
@@ -693,7 +690,7 @@ def test_group_order_is_preserved_when_a_response_is_lost_mid_batch(fifo: Fakes)
 
 
 @pytest.mark.parametrize("fair, groups", [(True, ["t-1", "t-2", "t-1#own"]), (False, [None, None, "t-1#own"])])
-def test_a_fair_queue_groups_messages_by_tenant_without_ordering_them(fair: bool, groups: list[str | None]) -> None:  # noqa: FBT001 - a parameter
+def test_a_fair_queue_groups_messages_by_tenant_without_ordering_them(fair: bool, groups: list[str | None]) -> None:
     world = Fakes()
     publisher = producer(world, fair_queues=fair)
     for name, tenant, group in (("a", "t-1", None), ("b", "t-2", None), ("c", "t-1", "own")):

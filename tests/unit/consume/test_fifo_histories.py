@@ -77,8 +77,7 @@ class History:
     """
 
     def __init__(self, seed: int, seen: Seen) -> None:
-        """Draw the plan of a history."""
-        self.rng = random.Random(seed)  # noqa: S311 - no secret
+        self.rng = random.Random(seed)
         self.world = Fakes(fifo=True)
         self.shortens = self.rng.random() < 0.5
         self.world.queue.create(self.world.queue_url, visibility_timeout=QUEUE_SECONDS)
@@ -182,7 +181,6 @@ class History:
             self.invoke()
 
     def invoke(self) -> None:
-        """One invocation."""
         world = self.world
         event = world.queue.lambda_event(world.queue_url, self.rng.choice([1, 3, 10]))
         if event["Records"]:
@@ -207,7 +205,6 @@ class History:
         )
 
     def handle(self, message: Message, tx: Transaction) -> None:
-        """Do what the name says."""
         mode = message.message_id.partition("-")[0]
         self.seen.counts[f"attempt, {mode}"] += 1
         if mode == "poison" and not self.fixed:
@@ -258,7 +255,6 @@ class History:
             self.invoke()
 
     def drain(self, *, rounds: int = ROUNDS, patient: bool = True) -> None:
-        """Deliver until the queue is empty."""
         for _ in range(rounds):
             if not self.world.queued():
                 return
@@ -270,7 +266,6 @@ class History:
         assert not patient, "never quiet"
 
     def _look(self) -> None:
-        """Remember what is in the DLQ."""
         for one in self.world.queue.messages(self.world.dlq_url):
             self.dead_lettered.add(decode(one.message.body).message_id)
 

@@ -19,12 +19,10 @@ class Late(Future):
     """Its work runs only once somebody waits for it, so that no test depends on timing."""
 
     def __init__(self, work, *arguments):
-        """Keep the work for later."""
         super().__init__()
         self._work = lambda: work(*arguments)
 
     def exception(self, timeout=None):
-        """Run the work."""
         if not self.done():
             self.set_result(self._work())
         return super().exception(timeout)
@@ -58,7 +56,6 @@ class Outrun(Future):
     """It's canceled while the consumer is waiting for it."""
 
     def exception(self, timeout=None):
-        """Lose to another future."""
         self.cancel()
         return super().exception(timeout)
 

@@ -47,20 +47,15 @@ def generator(message: Message, tx: Transaction) -> Iterator[None]:
 
 
 async def async_generator(message: Message, tx: Transaction) -> AsyncIterator[None]:
-    """Another one."""
     documents(message, tx)
     yield
 
 
 class Service:
-    """A handler with state."""
-
     async def __call__(self, message: Message, tx: Transaction) -> None:
-        """Work."""
         await coroutine(message, tx)
 
     async def handle(self, message: Message, tx: Transaction) -> None:
-        """Work."""
         await coroutine(message, tx)
 
 
@@ -68,15 +63,11 @@ class Generating:
     """A handler with state, and a stray yield."""
 
     def __call__(self, message: Message, tx: Transaction) -> Iterator[None]:
-        """Do nothing."""
         return generator(message, tx)
 
 
 class Yielding:
-    """Likewise, where it can be seen."""
-
     def __call__(self, message: Message, tx: Transaction) -> Iterator[None]:
-        """Do nothing."""
         yield from generator(message, tx)
 
 
@@ -182,7 +173,7 @@ def test_lambda_handler_imports_the_same_modules_as_the_built_in_entry_point() -
     def loaded(program: str) -> set[str]:
         command = [sys.executable, "-c", f"import sys, claim_check.handlers; {program}; print(*sys.modules)"]
         environment = {**os.environ, **ENVIRONMENT, "AWS_DEFAULT_REGION": "us-east-1"}
-        done = subprocess.run(command, check=True, capture_output=True, text=True, env=environment)  # noqa: S603 - ours
+        done = subprocess.run(command, check=True, capture_output=True, text=True, env=environment)
         return set(done.stdout.split())
 
     own = loaded("claim_check.lambda_handler(print)")
@@ -194,19 +185,15 @@ def test_lambda_handler_imports_the_same_modules_as_the_built_in_entry_point() -
 
 
 class Refused(PermanentError):
-    """Wrong for good."""
-
     code = "Refused"
 
 
 async def refusing(_message: Message, _tx: Transaction) -> None:
-    """Refuse."""
     await asyncio.sleep(0)
     raise Refused
 
 
 async def canceled(_message: Message, _tx: Transaction) -> None:
-    """Wait for a task that was canceled."""
     task = asyncio.ensure_future(asyncio.sleep(60))
     task.cancel()
     await task
@@ -279,14 +266,12 @@ def test_the_expecting_decorator_checks_the_claim_when_the_handler_is_a_functool
 
 
 async def add(change: ObjectChange, stream: VerifiedStream | None, tx: Transaction) -> None:
-    """Keep a row about the object."""
     assert stream is not None
     content = await asyncio.to_thread(stream.read)
     tx.put(TARGET, {"key": change.key.text, "etag": change.etag, "version": None, "content": content})
 
 
 async def remove(change: ObjectChange, tx: Transaction) -> None:
-    """Remove it."""
     await asyncio.sleep(0)
     tx.delete(TARGET, {"key": change.key.text})
 
@@ -314,8 +299,6 @@ def test_an_s3_event_is_retried_if_its_handler_is_canceled() -> None:
 
 
 def failing(error: Exception) -> Callable[..., object]:
-    """A handler that fails."""
-
     def handle(*_: object) -> None:
         raise error
 
@@ -365,7 +348,6 @@ def in_the_standard_library(_message: Message, _tx: Transaction) -> None:
 
 
 async def in_a_task(message: Message, tx: Transaction) -> None:
-    """The same in a coroutine."""
     await asyncio.sleep(0)
     in_the_standard_library(message, tx)
 

@@ -108,19 +108,16 @@ class LostAnswers(InMemoryInbox):
     """A table whose first answers get lost, so that the SDK sends the same request again."""
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
-        """Twice."""
         super().take(wanted, now=now, max_attempts=max_attempts)
         return super().take(wanted, now=now, max_attempts=max_attempts)
 
     def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
-        """Twice."""
         super().replace(row, guard=guard)
         return super().replace(row, guard=guard)
 
     def complete(
         self, row: InboxRow, *, guard: Guard, writes: Sequence[TableWrite], token: str
     ) -> Refused | WriteRefused | None:
-        """Twice."""
         super().complete(row, guard=guard, writes=writes, token=token)
         return super().complete(row, guard=guard, writes=writes, token=token)
 

@@ -124,7 +124,7 @@ def test_a_saved_third_party_message_includes_its_envelope_only_if_it_has_a_chec
 
 
 def test_an_oversized_message_is_saved_as_a_too_large_marker(world):
-    body = Random(1).randbytes(COPY_BYTES + 1).hex()  # noqa: S311 - no secret
+    body = Random(1).randbytes(COPY_BYTES + 1).hex()
     assert encode_copy(None, delivery_of(world.envelope(), body=body)) == TOO_LARGE
 
 

@@ -21,22 +21,16 @@ from tests.support.harness import Fakes
 
 
 class Color(Enum):
-    """A value of an item."""
-
     RED = "red"
 
 
 @dataclass
 class Line:
-    """An item."""
-
     price: Decimal
     tags: frozenset
 
 
 class Order(pydantic.BaseModel):
-    """An item."""
-
     lines: list[Line]
     site: pydantic.HttpUrl
 
@@ -83,7 +77,7 @@ def test_sets_have_the_same_encoding_in_each_process():
         "from claim_check.consume.loads.digest import encode; print(encode([dict.fromkeys(s := set('abcdef'), s)]))"
     )
     printed = {
-        subprocess.check_output([sys.executable, "-c", program], env=os.environ | {"PYTHONHASHSEED": seed})  # noqa: S603 - our own program
+        subprocess.check_output([sys.executable, "-c", program], env=os.environ | {"PYTHONHASHSEED": seed})
         for seed in "12"
     }
     assert len(printed) == 1

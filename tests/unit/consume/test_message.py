@@ -118,7 +118,7 @@ def test_an_inline_payload_needs_only_one_lease_write_and_one_commit(world: Fake
 
 
 @pytest.mark.parametrize("versioned", [False, True], ids=["404", "405 delete marker"])
-def test_a_missing_payload_is_retried_with_growing_delays_and_then_dead_lettered(world: Fakes, versioned: bool) -> None:  # noqa: FBT001 - a parameter of the test
+def test_a_missing_payload_is_retried_with_growing_delays_and_then_dead_lettered(world: Fakes, versioned: bool) -> None:
     world.objects.versioned = versioned
     sent = world.send()
     claim: Any = sent.envelope.payload

@@ -60,7 +60,7 @@ def starts(*, fifo: bool) -> list[Start]:
     """Events with a few messages of every kind, failing ones among them."""
     found = []
     for seed in range(SEEDS):
-        rng = random.Random(seed)  # noqa: S311 - no secret
+        rng = random.Random(seed)
         world = Fakes(fifo=fifo)
         attributes = {
             "eventType": MessageAttribute(data_type="String", value=EVENT_TYPE),
@@ -84,7 +84,7 @@ def starts(*, fifo: bool) -> list[Start]:
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
 def test_no_mutated_batch_produces_an_incorrect_batch_response(
-    fifo: bool,  # noqa: FBT001 - a parameter
+    fifo: bool,
     part: int,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -93,7 +93,7 @@ def test_no_mutated_batch_produces_an_incorrect_batch_response(
     answered = refused = stopped = 0
     for number in range(BATCHES // (2 * PARTS)):
         seed = f"{fifo}-{part}-{number}"
-        rng = random.Random(seed)  # noqa: S311 - no secret
+        rng = random.Random(seed)
         start = rng.choice(begin)
         event = mutated(rng, json.loads(start.event))
         world = Fakes(fifo=fifo)

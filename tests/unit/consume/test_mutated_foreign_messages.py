@@ -93,7 +93,7 @@ def test_a_fuzzed_message_never_fails_a_valid_message_in_the_same_batch(
     decoder = decode_shop if other_producers else None
     for number in range(MESSAGES // (2 * PARTS)):
         seed = f"{fifo}-{part}-{number}"
-        rng = random.Random(seed)  # noqa: S311 - no secret
+        rng = random.Random(seed)
         world = ForeignWorld(fifo=fifo, foreign=foreign)
         world.store()
         other = world.send(group="g-1")
@@ -120,7 +120,6 @@ def test_a_fuzzed_message_never_fails_a_valid_message_in_the_same_batch(
 
 
 def failures(world: Fakes, event: Any, decoder: Decoder | None) -> list[str]:
-    """What is delivered again."""
     answer = world.consumer(decoder=decoder).handle_lambda(event, remaining_seconds=60.0)
     return [item["itemIdentifier"] for item in answer["batchItemFailures"]]
 

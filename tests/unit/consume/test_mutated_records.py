@@ -46,7 +46,7 @@ def make_world(rng: random.Random) -> Fakes:
 def test_no_mutated_record_is_wrongly_acknowledged_or_raises_an_unexpected_error(part: int) -> None:
     """Any bytes as body, a record that is no record, attributes of unknown types."""
     for seed in range(part, MUTATIONS, PARTS):
-        rng = random.Random(seed)  # noqa: S311 - no secret
+        rng = random.Random(seed)
         world = make_world(rng)
         event: Any = world.queue.lambda_event(world.queue_url)
         for _ in range(rng.randrange(1, 4)):

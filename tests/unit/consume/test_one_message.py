@@ -294,7 +294,7 @@ run(handle, one_message=True)
 
 
 def test_a_forked_child_can_exit():
-    assert subprocess.check_output([sys.executable, "-c", FORKS], text=True) == "3\n"  # noqa: S603 - our own program
+    assert subprocess.check_output([sys.executable, "-c", FORKS], text=True) == "3\n"
 
 
 # --- The test kit -----------------------------------------------------------------------------------------------------

@@ -61,13 +61,11 @@ from tests.support.protocol_handlers import (
 
 
 def reading_half(message: Message, tx: Transaction) -> None:
-    """Write after reading half of the payload."""
     message.open().read(message.content_length // 2)
     ignoring(message, tx)
 
 
 def closing_early(message: Message, tx: Transaction) -> None:
-    """Write after closing the stream unread."""
     message.open().close()
     ignoring(message, tx)
 
@@ -80,7 +78,6 @@ def swallowing(message: Message, tx: Transaction) -> None:
 
 
 def wrapping(message: Message, tx: Transaction) -> None:
-    """Say that something else went wrong."""
     try:
         message.read()
     except ConsumeError:
@@ -270,7 +267,7 @@ def test_a_handler_still_running_after_the_batch_ends_cannot_commit(
 @pytest.mark.parametrize("crashing", [False, True])
 def test_a_message_waiting_behind_a_hung_handler_is_redelivered_promptly(
     world: Fakes,
-    crashing: bool,  # noqa: FBT001 - a parameter
+    crashing: bool,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It holds no lease, so nothing makes it wait for the queue's own timeout."""
@@ -423,7 +420,6 @@ class Watched(InMemoryInbox):
     def complete(
         self, row: InboxRow, *, guard: Guard, writes: Sequence[TableWrite], token: str
     ) -> Refused | WriteRefused | None:
-        """As it is."""
         self.requests.append((row, guard, list(writes), token))
         return super().complete(row, guard=guard, writes=writes, token=token)
 
@@ -499,7 +495,7 @@ def test_a_message_stays_hidden_until_its_lease_ends_if_its_failure_cannot_be_re
 
 
 @pytest.mark.parametrize("open_before", [False, True])
-def test_the_consumer_raises_when_an_inbox_outage_prevents_recording_a_failure(world: Fakes, open_before: bool) -> None:  # noqa: FBT001 - a parameter
+def test_the_consumer_raises_when_an_inbox_outage_prevents_recording_a_failure(world: Fakes, open_before: bool) -> None:
     sent = world.send()
     if open_before:
         world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now())
@@ -557,7 +553,6 @@ def test_the_queues_visibility_timeout_applies_if_change_message_visibility_fail
 
 
 def permanent(_message: Message, _tx: Transaction) -> None:
-    """Fail for good."""
     raise Unreadable
 
 

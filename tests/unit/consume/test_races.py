@@ -36,17 +36,14 @@ LEASE_SECONDS = REMAINING_SECONDS + 5
 
 @pytest.fixture
 def world() -> Fakes:
-    """A pipeline on a standard queue."""
     return Fakes()
 
 
 def failing(_message: Message, _tx: Transaction) -> None:
-    """Fail."""
     raise RuntimeError
 
 
 def permanent(_message: Message, _tx: Transaction) -> None:
-    """Fail for good."""
     raise Unreadable
 
 
@@ -97,7 +94,6 @@ def crashed_before(world: Fakes, sent: Sent) -> None:
 
 
 def dead_lettered_before(world: Fakes, sent: Sent) -> None:
-    """Redriven."""
     world.seed_row(sent, "DEAD_LETTERED", attempts=0, attempts_spent=2, sqs_message_id="an-earlier-life")
 
 

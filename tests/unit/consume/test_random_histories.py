@@ -74,7 +74,6 @@ class Histories(RuleBasedStateMachine):
     identities: Bundle[str] = Bundle("identities")
 
     def __init__(self) -> None:
-        """Begin with nothing."""
         super().__init__()
         self.world = Fakes()
         self.history = History()
@@ -88,8 +87,7 @@ class Histories(RuleBasedStateMachine):
         mode=st.sampled_from(["good", "good", "good", "fails", "poison", "flaky"]),
         inline=st.booleans(),
     )
-    def publish(self, mode: str, inline: bool) -> str:  # noqa: FBT001 - drawn by Hypothesis
-        """A new event."""
+    def publish(self, mode: str, inline: bool) -> str:
         identity = f"{mode}-{len(self.history.modes)}"
         envelope = self.world.envelope(f'{{"of":"{identity}"}}'.encode(), identity=identity, inline=inline)
         self.history.modes[identity] = mode
@@ -104,14 +102,12 @@ class Histories(RuleBasedStateMachine):
 
     @rule(identity=identities)
     def publish_other_content(self, identity: str) -> None:
-        """Other content under the same identity."""
         envelope = self.world.envelope(b"other content", identity=identity)
         self.history.contents[identity].append(envelope)
         self._send(envelope)
 
     @rule()
     def publish_nonsense(self) -> None:
-        """No envelope at all."""
         self.history.bad.add(self.world.send_body("nonsense"))
 
     def _send(self, envelope: Envelope) -> None:
@@ -122,7 +118,6 @@ class Histories(RuleBasedStateMachine):
 
     @rule(count=st.integers(1, 10), mishap=st.one_of(st.none(), MISHAPS))
     def deliver(self, count: int, mishap: Mishap | None) -> None:
-        """One invocation."""
         if mishap is not None:
             self._plan(mishap)
         with suppress(Crash):
@@ -131,12 +126,10 @@ class Histories(RuleBasedStateMachine):
 
     @rule(seconds=st.sampled_from([1, 10, 100, 1000]))
     def wait(self, seconds: int) -> None:
-        """Let time pass."""
         self.world.clock.advance(seconds)
 
     @rule()
     def redrive(self) -> None:
-        """Move the DLQ back."""
         bad = dict(self.world.dead_lettered())
         sent = self.world.redrive()
         if self.history.bad & bad.keys():

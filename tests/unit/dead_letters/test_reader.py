@@ -24,22 +24,18 @@ class Queue:
     """Delivers each number once, records the changes, and refuses those of message 7."""
 
     def __init__(self) -> None:
-        """At time 0."""
         self.now, self._numbers = 0.0, iter(ALL)
         self.changes: list[tuple[int, int]] = []
 
     def receive_batch(self, _: str, *, count: int, **__: object) -> list[Delivery]:
-        """The next messages."""
         names = map(str, islice(self._numbers, count))
         return [from_api({"MessageId": one, "ReceiptHandle": one.zfill(HANDLE_BYTES)}, queue="dlq") for one in names]
 
     def change_visibility(self, _: str, changes: Sequence[VisibilityChange]) -> list[VisibilityChange]:
-        """Record them."""
         self.changes += [(int(one.receipt_handle), one.seconds) for one in changes]
         return [one for one in changes if int(one.receipt_handle) == 7]
 
     def read(self, url: str) -> DeadLetterReader:
-        """A reader that holds all messages."""
         reader = DeadLetterReader(cast("Any", self), url, runtime=Runtime(now=lambda: self.now), parallel=1)
         while reader.take(10):
             reader.keep()

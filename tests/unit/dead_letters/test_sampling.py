@@ -30,17 +30,14 @@ from tests.support.harness import TTL_SECONDS
 
 @pytest.fixture
 def world() -> DlqWorld:
-    """A standard queue and its DLQ."""
     return DlqWorld()
 
 
 def sample(world: DlqWorld, *, limit: int | None = None, parallel: int = 1) -> Sample:
-    """Read dead-lettered messages."""
     return world.dlq(parallel=parallel).sample(limit)
 
 
 def printed(table: object) -> str:
-    """A table as text."""
     console = Console(width=200)
     with console.capture() as captured:
         console.print(table)
@@ -191,7 +188,6 @@ def test_message_in_both_the_dlq_and_the_archive_is_listed_once(world: DlqWorld)
 
 
 def one(world: DlqWorld) -> DeadLetteredMessage:
-    """The only message."""
     (message,) = sample(world).messages
     return message
 
@@ -240,7 +236,6 @@ def test_malformed_dead_lettered_attribute_is_ignored(world: DlqWorld, name: str
 
 
 def listed(world: DlqWorld, now: float) -> list[dict[str, Any]]:
-    """The groups of a list."""
     groups = views.Groups(replace(world.dlq(), runtime=Runtime(now=lambda: now)))
     assert world.dlq().sample(keep=groups.add).messages == []
     return list(groups.documents(lambda *words: " ".join(words)))

@@ -28,22 +28,16 @@ ID = UUID("0b5bd1a2-6f2f-4a3e-9d2b-5a3f6c2d9e10")
 
 
 class Status(enum.Enum):
-    """Neither text nor a number."""
-
     PAID = "paid"
 
 
 @dataclass
 class Line:
-    """A dataclass."""
-
     pk: str
     price: float
 
 
 class Order(pydantic.BaseModel):
-    """A model."""
-
     pk: UUID
     total: Decimal
     placed_on: date = pydantic.Field(alias="placedOn")
@@ -249,4 +243,4 @@ def test_optional_libraries_are_not_imported():
         "assert run(lambda _, tx: tx.put(Table('t', 'pk'), {'pk': object()})).dead_lettered; "
         "print(sorted({'numpy', 'pandas', 'pydantic', 'boto3'} & set(sys.modules)))"
     )
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"  # noqa: S603 - our program
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"

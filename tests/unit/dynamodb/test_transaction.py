@@ -30,7 +30,6 @@ from tests.support.harness import (
 
 @pytest.fixture
 def tx(world: Fakes) -> Transaction:
-    """A transaction with time left."""
     return Transaction(Deadline(world.clock.runtime(), 10))
 
 

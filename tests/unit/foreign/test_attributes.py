@@ -49,7 +49,6 @@ class Consumer(DlqWorld):
     """A consumer that records the attributes of its messages."""
 
     def __init__(self, foreign=SENDER):
-        """Store the payload."""
         super().__init__()
         self.foreign = replace(foreign, decode="shop:decode")
         self.seen = []
@@ -60,7 +59,6 @@ class Consumer(DlqWorld):
         return super().consumer(handler or self.handle, foreign=self.foreign, decoder=decode_shop, **options)
 
     def handle(self, message, _tx):
-        """Keep the attributes."""
         self.seen.append(dict(message.attributes))
 
     def rerun(self, handler=None):

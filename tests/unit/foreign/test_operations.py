@@ -22,7 +22,6 @@ class Shop(DlqWorld):
     """A consumer with a decoder, and one message for it."""
 
     def __init__(self, document, *, decoder=decode_shop, fifo=False):
-        """Send the message."""
         super().__init__(fifo=fifo)
         self.foreign = replace(SENDER, decode="not_installed:decode" if decoder else None)
         self.decoder = decoder
@@ -35,7 +34,6 @@ class Shop(DlqWorld):
         return super().consumer(handler or self.handle, foreign=self.foreign, decoder=self.decoder, **options)
 
     def handle(self, message, _tx):
-        """Keep the payload."""
         self.payloads.append(message.read())
 
     def dead_message(self):

@@ -270,8 +270,6 @@ def test_a_decoder_may_return_the_ids_that_an_event_takes(given, expected):
 
 
 class Unwanted(PermanentError):
-    """An error of a decoder."""
-
     code = "Unwanted"
 
 
@@ -319,4 +317,4 @@ def test_importing_the_consumer_does_not_import_the_claim_check_foreign_package(
         "import sys, claim_check.aws.wiring, claim_check.consume.processor, claim_check.aws.tenants;"
         "assert not {'claim_check.foreign', 'claim_check.foreign.extended_client'} & sys.modules.keys()"
     )
-    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0  # noqa: S603 - our own program
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0

@@ -34,7 +34,6 @@ def event_row(world):
 
 
 def ignoring_amounts(message, tx):
-    """The handler after a fix."""
     count = tx.load(message.rows(Row), lambda rows, batch: save([Row(row.id, 1) for row in rows], batch), 4)
     save([Row(0, count)], tx)
 
@@ -503,7 +502,6 @@ def test_a_rerun_loads_a_file_again_even_when_uploads_are_deduplicated_by_name(w
 
 
 def send_again(world, body, **note):
-    """As the operator's commands do."""
     attribute = MessageAttribute(data_type="String", value=json.dumps({"round": 1, **note}))
     world.send_body(body, attributes={ATTRIBUTE_REDRIVE: attribute})
     world.work()

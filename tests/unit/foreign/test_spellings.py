@@ -22,7 +22,6 @@ class Consumer(DlqWorld):
     """A consumer that keeps its messages and their payloads."""
 
     def __init__(self, *, stored=CONTENT, foreign=SENDER):
-        """Store the object."""
         super().__init__()
         self.foreign = foreign
         self.messages = []
@@ -30,11 +29,9 @@ class Consumer(DlqWorld):
         self.objects._write(FOREIGN_BUCKET, "in/1", stored, "binary/octet-stream", {})
 
     def consumer(self, handler=None, **options):
-        """It reads other producers."""
         return super().consumer(handler or self.handle, foreign=self.foreign, **options)
 
     def handle(self, message, _tx):
-        """Keep both."""
         self.payloads.append(message.read())
         self.messages.append(message)
 

@@ -24,7 +24,6 @@ def queue() -> InMemoryQueues:
 
 
 def event(key: str = "in/a b+ü.csv", *, bucket: str = "inbox", event_id: str = "17793124-05d4-b198") -> dict[str, Any]:
-    """An event as EventBridge delivers it."""
     return {
         "version": "0",
         "id": event_id,

@@ -38,11 +38,8 @@ CONTENTS = (b"", b"one", b"two", b"three")
 
 
 class History:
-    """One history, drawn from a seed."""
-
     def __init__(self, seed: int, *, world: Callable[[bool], IngestWorld] = IngestWorld) -> None:
-        """Begin with an empty bucket."""
-        self.random = random.Random(seed)  # noqa: S311 - a test's choices
+        self.random = random.Random(seed)
         self.world = world(seed % 2 == 0)
         self.world.clock.advance(self.random.random())
         self.on_their_way: list[str] = []
@@ -68,7 +65,6 @@ class History:
     # --- What happens -----------------------------------------------------------------------------------------------
 
     def run(self) -> None:
-        """All of it."""
         for _ in range(self.random.randint(6, 22)):
             actions = (self.change, self.deliver, self.reconcile, self.wait, self.expire)
             action = self.random.choices(actions, (5, 5, 1, 1, 0.3))[0]
@@ -169,7 +165,6 @@ class History:
         self.on_their_way += self.world.synthetic()
 
     def wait(self) -> None:
-        """Time passes."""
         self.world.clock.advance(self.random.choice((0.5, 30, 900)))
 
     def expire(self) -> None:
@@ -220,7 +215,6 @@ class HistoryWithOldVersions(History):
     """A bucket with versions, in which old versions are announced again with fresh sequencers."""
 
     def __init__(self, seed: int) -> None:
-        """Begin with an empty bucket."""
         super().__init__(seed, world=lambda _: IngestWorld(versioned=True))
 
     def change(self) -> None:
@@ -281,7 +275,7 @@ class _NoTombstones(InMemoryLedger):
 
 
 def _with(kind: type) -> Callable[[bool], IngestWorld]:
-    def make(versioned: bool) -> IngestWorld:  # noqa: FBT001 - as IngestWorld
+    def make(versioned: bool) -> IngestWorld:
         world = IngestWorld(versioned)
         world.ledger = kind(world.faults)
         return world

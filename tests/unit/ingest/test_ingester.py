@@ -43,12 +43,10 @@ def world(request: pytest.FixtureRequest) -> IngestWorld:
 
 
 def row_of(world: IngestWorld) -> LedgerRow:
-    """The object's ledger row."""
     return world.ledger.stored[BUCKET, KEY]
 
 
 def counted(world: IngestWorld, metric: str) -> float:
-    """How often something was counted."""
     return world.telemetry.counts.get(metric, 0)
 
 
@@ -550,7 +548,6 @@ def test_a_crash_at_any_call_still_applies_the_change_exactly_once(world: Ingest
 
 
 def dead_lettered(world: IngestWorld) -> list[tuple[str, str]]:
-    """Codes and messages in the DLQ."""
     found = []
     for one in world.queue.messages(DLQ):
         delivery = world.delivery(body=one.message.body, attributes=one.message.attributes)
@@ -682,7 +679,7 @@ def test_an_object_whose_size_differs_from_its_event_is_dead_lettered(world: Ing
 
 
 @pytest.mark.parametrize("told", [True, False])
-def test_an_object_larger_than_max_object_bytes_is_dead_lettered(world: IngestWorld, told: bool) -> None:  # noqa: FBT001 - a parameter
+def test_an_object_larger_than_max_object_bytes_is_dead_lettered(world: IngestWorld, told: bool) -> None:
     record = world.bucket.put(KEY, b"content")
     if not told:
         del record["s3"]["object"]["size"]
@@ -853,7 +850,6 @@ def test_the_idempotency_token_is_stable_across_retries_and_unique_to_each_chang
 
 
 def lambda_record(world: IngestWorld, record: Mapping[str, Any], **system: str) -> Record:
-    """A record of Lambda's SQS event."""
     number = next(world.ids)
     return {
         "messageId": f"m-{number}",

@@ -69,12 +69,10 @@ APART = {"s3_several_records", "s3_unknown_kind", "eventbridge_unknown_kind"}
 
 
 def sample(name: str) -> str:
-    """The body of a sample message."""
     return (SAMPLES / f"{name}.json").read_text(encoding="utf-8")
 
 
 def event_of(name: str) -> ObjectEvent:
-    """The one event of a sample."""
     (event,) = parse(sample(name))
     assert isinstance(event, ObjectEvent)
     return event
@@ -89,7 +87,6 @@ def record_of(name: str, **changes: Any) -> dict[str, Any]:
 
 
 def read_one(record: object) -> Any:
-    """What one record is read as."""
     (parsed,) = parse(json.dumps({"Records": [record]}))
     return parsed
 

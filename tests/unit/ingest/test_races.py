@@ -75,7 +75,7 @@ CASES = {
 
 @pytest.mark.parametrize("versioned", [False, True], ids=["unversioned", "versioned"])
 @pytest.mark.parametrize("name", CASES)
-def test_two_racing_ingesters_always_leave_the_data_in_sync_with_the_bucket(name: str, versioned: bool) -> None:  # noqa: FBT001 - a parameter
+def test_two_racing_ingesters_always_leave_the_data_in_sync_with_the_bucket(name: str, versioned: bool) -> None:
     number = every_interleaving(lambda script: _performed(CASES[name], script, versioned=versioned))
     assert number > 10
 

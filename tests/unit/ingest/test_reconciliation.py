@@ -39,7 +39,6 @@ from tests.support.ingest_world import QUEUE, IngestWorld
 
 @pytest.fixture
 def world() -> IngestWorld:
-    """Everything, with a few pages of objects."""
     found = IngestWorld()
     found.bucket.page_objects = 3
     return found
@@ -68,7 +67,6 @@ def seen(world: IngestWorld) -> dict[str, str | None]:
 
 
 def differences(report: Report) -> int:
-    """How many there were."""
     return sum(report.counts[kind] for kind in ("new", "changed", "gone"))
 
 

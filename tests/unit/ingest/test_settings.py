@@ -104,7 +104,7 @@ def test_the_ingester_and_reconciliation_can_be_built_from_settings(monkeypatch:
 
 def _loaded(module: str) -> set[str]:
     program = f"import sys, {module}; print(*sys.modules)"
-    done = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)  # noqa: S603 - ours
+    done = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)
     return set(done.stdout.split())
 
 

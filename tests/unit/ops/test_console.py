@@ -48,7 +48,6 @@ class Console:
     """The pages of one consumer, and how often they have received from its dead-letter queue."""
 
     def __init__(self, app, monkeypatch):
-        """Put the fakes in place."""
         self.command = status_world.Command(monkeypatch)
         self.world = DlqWorld()
         self.client = app.test_client()
@@ -66,7 +65,6 @@ class Console:
         monkeypatch.setattr(message_pages, "log_lines", lambda *_: [])
 
     def get(self, address, *, status=200, **query):
-        """The page at an address."""
         response = self.client.get(address, query_string=query or None, follow_redirects=True)
         assert response.status_code == status, response.text
         return response.text
@@ -328,7 +326,7 @@ def test_a_command_works_when_it_is_pasted(console, name):
     for line in (copied, shown, printed):
         assert "\x1b" not in line
         script = f'claim-check() {{ printf %s "$3"; }}; {line}'
-        assert subprocess.check_output(["bash", "-c", script]).decode() == name  # noqa: S603, S607 - only prints
+        assert subprocess.check_output(["bash", "-c", script]).decode() == name  # noqa: S607 - only prints
 
 
 def test_a_search_is_paged_and_filtered_without_another_scan(console):

@@ -27,7 +27,6 @@ B = {"CLAIM_CHECK_BUCKET": "b", "CLAIM_CHECK_QUEUE_URL": "https://sqs/0/b", "CLA
 
 
 def consumer(name: str, queue: str = "q") -> dict[str, str]:
-    """Variables of a consumer's function."""
     return {
         "CLAIM_CHECK_CONSUMER": name,
         "CLAIM_CHECK_BUCKET": "bucket",
@@ -39,7 +38,6 @@ def consumer(name: str, queue: str = "q") -> dict[str, str]:
 
 
 def ingest(name: str, **more: str) -> dict[str, str]:
-    """Variables of an ingest's function."""
     return {
         "CLAIM_CHECK_INGEST_NAME": name,
         "CLAIM_CHECK_INGEST_BUCKET": f"bucket-{name}",
@@ -51,8 +49,6 @@ def ingest(name: str, **more: str) -> dict[str, str]:
 
 @pytest.fixture
 def deploy(monkeypatch: pytest.MonkeyPatch) -> Deploy:
-    """Deploys functions with these variables."""
-
     def make(**functions: Mapping[str, str]) -> None:
         monkeypatch.setattr(aws, "client", lambda service: FakeSts() if service == "sts" else FakeLambda(functions))
 

@@ -28,7 +28,6 @@ DENIED = ClientError({"Error": {"Code": "AccessDenied"}}, "any")
 
 @pytest.fixture
 def command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Command:
-    """On fakes."""
     return Command(DlqWorld(), tmp_path, monkeypatch)
 
 

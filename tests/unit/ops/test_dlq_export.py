@@ -264,6 +264,6 @@ def test_git_ignores_an_export_and_a_backup_in_a_new_project(command):
     assert Path(command.run("delete", "--id", identity, "--go", "--json")["copies"]).is_file()
     git = ["git", "-c", f"core.excludesFile={os.devnull}"]
     environment = {"PATH": os.environ["PATH"]}
-    subprocess.run([*git, "init", "--quiet"], env=environment, check=True)  # noqa: S603 - fixed arguments
-    added = subprocess.check_output([*git, "add", "--all", "--dry-run"], env=environment, text=True)  # noqa: S603 - likewise
+    subprocess.run([*git, "init", "--quiet"], env=environment, check=True)
+    added = subprocess.check_output([*git, "add", "--all", "--dry-run"], env=environment, text=True)
     assert added.splitlines() == ["add '.gitignore'"]

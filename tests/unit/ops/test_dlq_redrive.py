@@ -33,19 +33,16 @@ from tests.support.harness import BUCKET, TTL_SECONDS, documents
 
 
 def text(value: str) -> MessageAttribute:
-    """A message attribute."""
     return MessageAttribute(data_type="String", value=value)
 
 
 @pytest.fixture
 def world() -> DlqWorld:
-    """A standard queue and its DLQ."""
     return DlqWorld()
 
 
 @pytest.fixture
 def fifo() -> DlqWorld:
-    """A FIFO queue and its DLQ."""
     return DlqWorld(fifo=True)
 
 
@@ -439,7 +436,6 @@ def test_redrive_first_tries_one_message_with_the_most_common_error_and_event_ty
 
 
 def unreadable(_message: Message, _tx: Transaction) -> None:
-    """Refuse a message for good."""
     raise Unreadable
 
 

@@ -41,7 +41,6 @@ class Inbox(FakeInboxReader):
     world: DlqWorld
 
     def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
-        """A guarded write."""
         return self.world.table.replace(row, guard=guard)
 
 
@@ -54,7 +53,6 @@ class Command:
         monkeypatch.setattr(KeptMessages, "of", self._events)
 
     def inbox(self) -> Inbox:
-        """The table."""
         inbox = Inbox(self.world.table.rows, self.world.faults)
         inbox.world = self.world
         return inbox
@@ -70,7 +68,6 @@ class Command:
         self.world.work_with(documents)
 
     def run(self, *arguments: str, code: int = 0, name: str = "rerun", **changed: str | None) -> Any:
-        """Run it."""
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         variables = {
             "CLAIM_CHECK_CONSUMER": CONSUMER,
@@ -91,7 +88,6 @@ class Command:
 
 @pytest.fixture
 def command(monkeypatch: pytest.MonkeyPatch) -> Command:
-    """On fakes, with standard queues."""
     return Command(monkeypatch)
 
 

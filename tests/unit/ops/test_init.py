@@ -101,9 +101,7 @@ def test_without_the_one_message_flag_a_strict_synthesis_passes_with_a_note(proj
     settings["app"] = shlex.join([sys.executable, "app.py"])
     (copy / "cdk.json").write_text(json.dumps(settings))
     command = [ROOT / "node_modules" / ".bin" / "cdk", "synth", "--strict", "--quiet", "--no-notices", "--no-color"]
-    done = subprocess.run(  # noqa: S603 - the project's own CDK CLI
-        command, cwd=copy, env=os.environ | WITHOUT_AWS, capture_output=True, text=True, check=False
-    )
+    done = subprocess.run(command, cwd=copy, env=os.environ | WITHOUT_AWS, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert (done.stdout + done.stderr).count("claim-check:one-message") == 1
 
@@ -126,7 +124,7 @@ def test_cdk_watch_observes_sources_and_ignores_build_output(project):
         (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / name).touch()
     command = [ROOT / "node_modules" / ".bin" / "cdk", "watch", "--app", "false", "--no-notices", "--no-color"]
-    with subprocess.Popen(  # noqa: S603 - the project's own CDK CLI
+    with subprocess.Popen(
         command, cwd=project, env=WITHOUT_AWS, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     ) as watch:
         printed = "".join(takewhile(lambda line: "Triggering initial" not in line, watch.stdout))

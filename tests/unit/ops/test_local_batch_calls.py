@@ -12,7 +12,6 @@ CONDITION = {"StringEquals": {"aws:SourceAccount": "111122223333"}}
 
 
 def document(action: object, **more: object) -> dict[str, Any]:
-    """A policy of one statement."""
     return {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": action, "Resource": "arn", **more}]}
 
 

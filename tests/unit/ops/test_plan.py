@@ -16,7 +16,6 @@ from claim_check_ops.plan import assumptions
 
 
 def planned(options: str) -> dict[str, Any]:
-    """What the command prints as JSON."""
     result = CliRunner().invoke(app, ["plan", "--json", *options.split()])
     assert result.exit_code == 0, result.output
     found: dict[str, Any] = json.loads(result.stdout)

@@ -26,7 +26,6 @@ def sqs() -> Iterator[Stubber]:
 
 
 def client(sqs: Stubber) -> Any:
-    """The client that answers."""
     return sqs.client
 
 

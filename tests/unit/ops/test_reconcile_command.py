@@ -38,10 +38,7 @@ DEPLOYED = {
 
 
 class Command:
-    """The command, on fakes."""
-
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """Put them in their place."""
         self.world = ReconciliationFakes()
         self.settings: list[ReconcilerSettings] = []
         monkeypatch.setattr(command_module, "payload_reconciliation", self._make)
@@ -60,7 +57,6 @@ class Command:
         )
 
     def run(self, *arguments: str, variables: Mapping[str, str] = DEPLOYED) -> Any:
-        """Run it."""
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         result = CliRunner().invoke(app, ["reconcile", *arguments], env={**absent, **variables})
         assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
@@ -69,7 +65,6 @@ class Command:
 
 @pytest.fixture
 def command(monkeypatch: pytest.MonkeyPatch) -> Command:
-    """On fakes."""
     return Command(monkeypatch)
 
 
@@ -168,7 +163,6 @@ def test_an_unreadable_or_unwritable_checkpoint_file_is_an_error(command: Comman
 
 
 def consumer(name: str, bucket: str = BUCKET) -> dict[str, str]:
-    """Variables of a consumer's function."""
     return {
         "CLAIM_CHECK_CONSUMER": name,
         "CLAIM_CHECK_INBOX_TABLE": f"{name}-inbox",
@@ -295,7 +289,6 @@ def closing_summary(result: Any) -> str:
 
 
 def deploy(monkeypatch: pytest.MonkeyPatch, *relays: Mapping[str, str]) -> None:
-    """Replace the account's outboxes."""
     deployed = FakeLambda({"consumer": consumer("documents"), **{str(n): one for n, one in enumerate(relays)}})
     monkeypatch.setattr(aws, "client", lambda service: FakeSts() if service == "sts" else deployed)
 

@@ -23,7 +23,6 @@ class Command:
     """The command, whose producer is one on fakes."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        """Put the fakes in its place."""
         self.world = SenderOnFakes()
         self.settings: list[ProducerSettings] = []
         monkeypatch.setattr("claim_check_ops.send._producer", self._producer)
@@ -34,7 +33,6 @@ class Command:
         return self.world.producer
 
     def run(self, *arguments: str, queue_url: str = STANDARD, stdin: bytes = b"") -> Any:
-        """Run it."""
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         environment = {
             "CLAIM_CHECK_BUCKET": "b",
@@ -48,13 +46,11 @@ class Command:
 
 @pytest.fixture
 def command(monkeypatch: pytest.MonkeyPatch) -> Command:
-    """On fakes."""
     return Command(monkeypatch)
 
 
 @pytest.fixture
 def pdf(tmp_path: Path) -> str:
-    """A file."""
     path = tmp_path / "contract.pdf"
     path.write_bytes(b"%PDF-1.7")
     return str(path)
@@ -62,7 +58,6 @@ def pdf(tmp_path: Path) -> str:
 
 @pytest.fixture
 def note(tmp_path: Path) -> str:
-    """A small JSON file."""
     path = tmp_path / "note.json"
     path.write_bytes(b'{"a":1}')
     return str(path)

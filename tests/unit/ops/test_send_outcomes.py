@@ -24,8 +24,6 @@ QUEUE = Fakes().queue_url
 
 
 class EmptyFile(PermanentError):
-    """An error of the application."""
-
     code = "EmptyFile"
 
 
@@ -52,7 +50,6 @@ class Command:
     """The command in an account with two consumers, of which one processes what is sent."""
 
     def __init__(self, monkeypatch, *, fifo=False):
-        """Put the fakes in place."""
         self.world = Fakes(fifo=fifo)
         self.tables = []
         self.functions = [

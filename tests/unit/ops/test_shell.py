@@ -179,7 +179,7 @@ def test_the_cli_warns_when_its_region_differs_from_the_aws_region_variable(
 def test_cli_prints_the_region_mismatch_warning_once_on_stderr(monkeypatch):
     monkeypatch.setenv("AWS_DEFAULT_REGION", "us-east-2")
     command = [sys.executable, "-m", "claim_check_ops", "status", "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - our own command
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     warning, error = done.stderr.splitlines()
     assert warning.startswith("claim-check uses the Region us-east-2")
     assert "account 111122223333, Region us-east-2" in error

@@ -30,7 +30,6 @@ def command(monkeypatch):
 
 
 def findings(command, *rows, dead=0, waiting=0):
-    """The lines below the consumer."""
     command.rows(*rows)
     command.services.sqs.queues[DLQ] = {"ApproximateNumberOfMessages": dead}
     command.services.sqs.queues[QUEUE] = {"ApproximateNumberOfMessagesNotVisible": waiting}

@@ -59,7 +59,6 @@ def seen(
     missing: str | None = None,
     **how: Any,
 ) -> Component:
-    """The consumer."""
     services = Services(FakeSqs(queues or {}, missing=missing), FakeCloudWatch(metrics))
     services.functions.mappings = list(polling)
     functions = [Deployment(function, VARIABLES | (variables or {}))]
@@ -69,7 +68,6 @@ def seen(
 
 
 def problems(component: Component) -> list[str]:
-    """What needs attention, or is not known."""
     return [one.what for one in component.findings if one.severity != "note"]
 
 

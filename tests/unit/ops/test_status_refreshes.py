@@ -23,7 +23,6 @@ class Account(Command):
     """One webhook consumer, at 30 seconds past a minute. It counts the metrics and scans that were paid for."""
 
     def __init__(self, monkeypatch):
-        """Put the fakes in place."""
         super().__init__(monkeypatch)
         self.monkeypatch = monkeypatch
         self.now = START

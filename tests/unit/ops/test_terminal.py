@@ -94,10 +94,7 @@ def test_wrapped_command_is_equivalent_to_the_original_in_a_shell(
     quoted = shlex.join(["--error", "it's a 'long'  error " * 4, "-c", "SELECT pg_terminate_backend(1)"])
     command = f"""printf '[%s]' {quoted} "$(echo a group --of several words)" "two  words or three" --go"""
     lines = terminal.wrapped_command(command, indent=6)
-    wrapped, whole = (
-        subprocess.check_output(["/bin/sh", "-c", text])  # noqa: S603 - it only prints
-        for text in ("\n".join(lines), command)
-    )
+    wrapped, whole = (subprocess.check_output(["/bin/sh", "-c", text]) for text in ("\n".join(lines), command))
     assert wrapped == whole
     assert len(lines) > 2
     assert [line for line in lines if len(line) > columns and "'" not in line and "two" not in line] == []

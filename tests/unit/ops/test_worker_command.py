@@ -68,7 +68,6 @@ class Fake:
     """A worker that does what a test wants, and the settings it was made with."""
 
     def __init__(self, act: Callable[[Fake], None]) -> None:
-        """Begin."""
         self.act = act
         self.stops = 0
         self.made: dict[str, Any] = {}
@@ -79,11 +78,9 @@ class Fake:
         return self
 
     def run(self) -> None:
-        """Act."""
         self.act(self)
 
     def stop(self) -> None:
-        """Count."""
         self.stops += 1
 
 
@@ -234,7 +231,7 @@ process.run_until_stopped(types.SimpleNamespace(run=run, stop=print))
 
 
 def test_a_worker_that_gives_up_exits_although_its_handler_hangs_in_a_thread_pool():
-    ended = subprocess.run([sys.executable, "-c", GIVES_UP], timeout=60, check=False)  # noqa: S603 - our own program
+    ended = subprocess.run([sys.executable, "-c", GIVES_UP], timeout=60, check=False)
     assert ended.returncode == 42
 
 

@@ -21,7 +21,6 @@ GROUP = "order-1"
 
 
 def failed_rows(world: OutboxWorld) -> FailedRows:
-    """What the operator has in hand."""
     return FailedRows(
         world.table,
         world.objects,
@@ -69,7 +68,7 @@ def test_a_retried_fifo_row_keeps_its_place_only_when_the_failure_blocked_its_gr
 
 
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
-def test_a_discarded_row_is_never_sent_and_its_group_continues(fifo: bool) -> None:  # noqa: FBT001 - a pytest parameter
+def test_a_discarded_row_is_never_sent_and_its_group_continues(fifo: bool) -> None:
     world = OutboxWorld(fifo=fifo)
     for number in range(3):
         world.stage(f"o-{number}", group=GROUP if fifo else None)
@@ -192,7 +191,6 @@ def world(monkeypatch: pytest.MonkeyPatch) -> OutboxWorld:
 
 
 def run(*words: str, input: str | None = None) -> Any:  # noqa: A002 - typer's name and result
-    """The command's result."""
     return CliRunner().invoke(app, ["outbox", *words], input=input)
 
 

@@ -64,8 +64,7 @@ class History:
     """One world, and what is done to it."""
 
     def __init__(self, seed: int, *, parallel: int = 1) -> None:
-        """Start one."""
-        self.random = random.Random(seed)  # noqa: S311 - a history, no secret
+        self.random = random.Random(seed)
         self.on_poison: OnPoison = self.random.choice(["block", "continue"])
         self.world = OutboxWorld(fifo=self.random.random() < 0.75, on_poison=self.on_poison, parallel=parallel)
         self.poisonous: set[str] = set()
@@ -129,12 +128,10 @@ class History:
         SEEN["skipped"] += 1
 
     def sweep(self) -> None:
-        """The schedule's turn."""
         with self.survives():
             self.world.sweep()
 
     def wait(self) -> None:
-        """Time passes."""
         self.world.clock.advance(self.random.choice([1, 5, 30, 120]))
 
     def mishap(self) -> None:
@@ -226,7 +223,6 @@ class History:
         return [row.key for row in rows if row.state == "PENDING" and row.group_key not in blocked]
 
     def check(self) -> None:
-        """What must hold."""
         world, sent = self.world, self.world.sent()
         committed = world.ordered()
         assert len(committed) == len(set(committed))

@@ -55,7 +55,6 @@ GROUP = "order-1"
 
 @pytest.fixture
 def world() -> OutboxWorld:
-    """An outbox for a standard queue."""
     return OutboxWorld()
 
 
@@ -565,7 +564,6 @@ def test_a_sent_row_that_cannot_be_marked_is_reported_and_sent_again(world: Outb
 
 
 def stream_relay(world: OutboxWorld) -> StreamRelay:
-    """The function behind the stream."""
     return StreamRelay(world.relay())
 
 
@@ -619,7 +617,6 @@ def test_the_stream_relay_raises_if_the_table_is_unavailable(world: OutboxWorld)
 
 
 def broken(change: Callable[[dict[str, Any]], object]) -> dict[str, Any]:
-    """An event with a broken record."""
     event = stream_event(["invoices#t-1#a", "invoices#t-1#b"])
     change(event["Records"][1])
     return event

@@ -50,7 +50,7 @@ CONTENT = json.dumps(ROWS, ensure_ascii=False).encode()
 SHA256 = hashlib.sha256(CONTENT).hexdigest()
 VECTOR = json.loads((DOCS / "reference" / "message-vectors.json").read_text(encoding="utf-8"))["compressed"]
 IN_PARTS = {"multipart_threshold": 20_000, "part_bytes": 30_000}
-SHRINKS_ONLY_WITH_ZLIB = random.Random(0).randbytes(30_000) * 2  # noqa: S311 - test data
+SHRINKS_ONLY_WITH_ZLIB = random.Random(0).randbytes(30_000) * 2
 """isal doesn't find a repetition this far back."""
 
 

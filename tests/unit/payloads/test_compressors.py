@@ -54,6 +54,6 @@ def test_zlib_is_used_if_isal_is_broken(code, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("name", ["isal", "zlib"])
 def test_threads_can_compress_at_the_same_time(name):
-    contents = [random.Random(seed).randbytes(300_000).hex().encode() for seed in range(10)]  # noqa: S311 - test data
+    contents = [random.Random(seed).randbytes(300_000).hex().encode() for seed in range(10)]
     with compressing_with(name), ThreadPoolExecutor(10) as pool:
         assert [gzip.decompress(body) for body in pool.map(stored, contents)] == contents

@@ -100,7 +100,6 @@ class Slotted:
     __slots__ = ("read",)
 
     def __init__(self, content):
-        """Serve ``content`` once."""
         self.read = io.BytesIO(content).read
 
 

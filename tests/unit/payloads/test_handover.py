@@ -38,7 +38,7 @@ SIZES = [1, 1, 700, 700, 9000, COPIED_BYTES + 1, CHUNK_BYTES + 1]
 def contents(request, monkeypatch):
     """JSON strings on both sides of the limits for inline payloads, for copies, and for uploads in one piece."""
     monkeypatch.setattr(handover, "COPIED_BYTES", COPIED_BYTES)
-    chance = random.Random(request.node.name)  # noqa: S311 - seeded on purpose
+    chance = random.Random(request.node.name)
     return [b'"%s"' % chance.randbytes(size).hex()[: size + 8].encode() for size in chance.sample(SIZES, 5)]
 
 
@@ -217,10 +217,7 @@ def test_files_at_their_start_cause_no_warning(way, kind, sources, contents, log
 
 
 class FullDisk(io.BytesIO):
-    """A temporary file that can't be written."""
-
     def write(self, _):
-        """Fail."""
         raise OSError(errno.ENOSPC, "No space left on device")
 
 

@@ -45,7 +45,6 @@ class Setup:
     """A payload store on a fake, for payloads of four parts."""
 
     def __init__(self, *, parallel: int = 1, versioned: bool = False) -> None:
-        """Start empty."""
         self.clock = ManualClock()
         self.objects = InMemoryObjects(self.clock, versioned=versioned)
         self.parallel = parallel
@@ -73,7 +72,6 @@ class Setup:
             )
 
     def stored(self) -> bytes | None:
-        """The one object's content."""
         (key,) = self.objects.keys(BUCKET)
         return self.objects.content(BUCKET, key)
 
@@ -113,7 +111,7 @@ def test_the_part_size_grows_only_if_10000_parts_are_not_enough(length: int, siz
 
 
 @pytest.mark.parametrize("length, in_parts", [(0, False), (THRESHOLD, False), (THRESHOLD + 1, True)])
-def test_multipart_is_used_only_above_the_threshold(setup: Setup, length: int, in_parts: bool) -> None:  # noqa: FBT001 - a parameter of the test
+def test_multipart_is_used_only_above_the_threshold(setup: Setup, length: int, in_parts: bool) -> None:
     setup.put(bytes(length))
     assert ("start_upload" in setup.calls) is in_parts
     assert ("put_if_absent" in setup.calls) is not in_parts
@@ -131,12 +129,9 @@ def test_a_threshold_above_the_single_put_limit_is_capped() -> None:
 
 
 class Counting(io.BytesIO):
-    """Counts what is read."""
-
     count = 0
 
     def read(self, size: int | None = -1, /) -> bytes:
-        """Read and count."""
         piece = super().read(size)
         self.count += len(piece)
         return piece
@@ -192,12 +187,10 @@ class Pipe(io.RawIOBase):
     """It cannot seek."""
 
     def __init__(self, content: bytes) -> None:
-        """Serve ``content`` once."""
         super().__init__()
         self._left = io.BytesIO(content)
 
     def readable(self) -> bool:
-        """Yes."""
         return True
 
     def read(self, size: int = -1, /) -> bytes:
@@ -268,7 +261,6 @@ def test_memory_use_does_not_grow_with_the_number_of_parts(tmp_path: Path) -> No
         """Reads parts as a connection does, and keeps nothing."""
 
         def upload_part(self, *, body: IO[bytes], number: int, sha256: str, **_: Any) -> UploadedPart:
-            """Let the bytes go."""
             while body.read(16 * 1024):
                 pass
             return UploadedPart(number=number, tag="", sha256=sha256)

@@ -21,14 +21,10 @@ from tests.support.harness import BUCKET
 
 
 class Line(BaseModel):
-    """A line of an order."""
-
     price: Decimal
 
 
 class Order(BaseModel):
-    """An order."""
-
     model_config = ConfigDict(extra="forbid")
 
     number: str = Field(alias="orderNumber")

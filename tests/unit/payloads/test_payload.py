@@ -29,7 +29,6 @@ LARGE = noise(3 * MIB)
 
 @pytest.fixture
 def temporary_files(monkeypatch):
-    """The temporary files that were made."""
     files = []
     make = tempfile.TemporaryFile
 
@@ -166,7 +165,6 @@ class TestAnyOrderOfReads:
     @pytest.fixture(autouse=True, scope="class")
     @staticmethod
     def small_buffers():
-        """Shrink them."""
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr("claim_check.payloads.verified_stream._BUFFER_BYTES", 8)
             patch.setattr("claim_check.payloads.payload.SMALL_PAYLOAD_BYTES", 20)
@@ -174,7 +172,6 @@ class TestAnyOrderOfReads:
 
     @staticmethod
     def results(files, steps):
-        """What each step returns."""
         actions = {"read": "read", "line": "readline", "seek": "seek"}
         return [getattr(files[reader], actions[action])(number) for reader, action, number in steps]
 

@@ -14,12 +14,10 @@ class SlowBody:
     """Returns the pieces that a test puts in ``arriving``."""
 
     def __init__(self):
-        """Start with nothing to read."""
         self.arriving = SimpleQueue()
         self.reads = SimpleQueue()
 
     def read(self, size):
-        """Wait for the next piece."""
         self.reads.put(size)
         return self.arriving.get(timeout=10)
 

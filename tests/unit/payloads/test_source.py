@@ -25,12 +25,10 @@ class OneWay(io.RawIOBase):
     """A pipe: it cannot seek."""
 
     def __init__(self, content: bytes) -> None:
-        """Serve ``content`` once."""
         super().__init__()
         self._left = io.BytesIO(content)
 
     def readable(self) -> bool:
-        """Yes."""
         return True
 
     def read(self, size: int = -1, /) -> bytes:
@@ -100,10 +98,7 @@ def test_the_maximum_is_accepted_and_one_byte_more_is_not(make: type) -> None:
 
 def test_an_endless_stream_is_rejected_once_it_exceeds_the_maximum() -> None:
     class Endless(OneWay):
-        """It never ends."""
-
         def read(self, size: int = -1, /) -> bytes:
-            """Read zeros."""
             return bytes(size)
 
     with pytest.raises(EventTooLarge), opened(Endless(b""), max_bytes=10 * CHUNK_BYTES):  # type: ignore[arg-type]

@@ -55,7 +55,6 @@ def test_identical_payloads_share_one_s3_object_unless_their_message_ids_differ(
 
 
 def forged(claim: Claim, **parts: Any) -> Claim:
-    """A claim with another key."""
     known: dict[str, Any] = {"event_type": "Payload", "idempotency_key": claim.sha256, "sha256": claim.sha256}
     return replace(claim, key=object_keys.object_key(**known, **parts))
 

@@ -29,7 +29,6 @@ class Body:
     largest: int = 0
 
     def read(self, size: int, /) -> bytes:
-        """Hand out the next piece."""
         assert not self.closed, "read after close"
         self.largest = max(self.largest, size)
         size = min(size, self.pieces.pop(0)) if self.pieces else size
@@ -39,7 +38,6 @@ class Body:
         return piece
 
     def close(self) -> None:
-        """Count it."""
         self.closed += 1
 
 

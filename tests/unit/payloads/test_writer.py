@@ -26,10 +26,7 @@ CONTENT = b"%PDF-1.7"
 
 
 class Setup:
-    """A payload store on a fake."""
-
     def __init__(self, *, versioned: bool = False, before_send: float = BEFORE_SEND) -> None:
-        """Start empty."""
         self.clock = ManualClock()
         self.objects = InMemoryObjects(self.clock, versioned=versioned)
         self.store = PayloadWriter(
@@ -38,7 +35,6 @@ class Setup:
         self.calls = self.objects.faults.calls
 
     def put(self, content: bytes = CONTENT, **fields: Any) -> Claim:
-        """Put one payload."""
         identity: dict[str, Any] = {
             "tenant_id": "t-1",
             "event_type": "DocumentUploaded",
@@ -52,7 +48,6 @@ class Setup:
 
 @pytest.fixture
 def setup() -> Setup:
-    """An empty store."""
     return Setup()
 
 

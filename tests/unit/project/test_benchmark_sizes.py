@@ -43,7 +43,7 @@ def test_each_row_has_the_settings_that_its_label_names(case):
 
 @pytest.mark.integration
 def test_boto3_downloads_from_the_stand_in_in_ranges(tmp_path):
-    content = random.Random(1).randbytes(9 * MIB)  # noqa: S311 - the same in every run
+    content = random.Random(1).randbytes(9 * MIB)
     (tmp_path / "object").write_bytes(content)
     session = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
     file = io.BytesIO()

@@ -27,7 +27,7 @@ SHELL = {
 @pytest.mark.slow
 def test_unit_tests_pass_regardless_of_the_environment_variables_in_the_shell():
     tests = ["tests/unit/ops/test_terminal.py", "tests/unit/aws/test_sqs.py"]
-    done = subprocess.run(  # noqa: S603 - our own tests
+    done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests],
         cwd=command.PROJECT,
         env=os.environ | SHELL,

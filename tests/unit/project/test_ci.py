@@ -35,7 +35,7 @@ def test_the_script_tests_on_lambdas_python_or_says_that_it_did_not(tmp_path, ar
     (programs / "make").chmod(0o755)
     variables = os.environ | {"PATH": f"{programs}:{os.environ['PATH']}"}
     command = [tmp_path / ".ci" / "run", *arguments]
-    done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)  # noqa: S603 - our own
+    done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
     assert re.findall(r"^make (.+)", done.stdout, re.MULTILINE) == calls
     assert done.returncode == code
     assert ("did NOT run" in done.stderr) == (failing == FIND_PYTHON)

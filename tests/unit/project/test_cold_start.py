@@ -39,7 +39,7 @@ print(json.dumps([sorted(tried), packages, count(botocore.session.Session), coun
 def test_a_cold_start_makes_one_session_and_imports_only_the_core(function, own_packages) -> None:
     environment = Stand.bare_environment() | VARIABLES | {"DOCUMENTS_TABLE": "documents"}
     command = [sys.executable, "-c", PROGRAM, function]
-    done = subprocess.run(command, check=True, capture_output=True, text=True, env=environment)  # noqa: S603 - ours
+    done = subprocess.run(command, check=True, capture_output=True, text=True, env=environment)
     tried, packages, sessions, clients = json.loads(done.stdout)
     assert clients >= 2, "the function was wired"
     assert "botocore" in tried
@@ -54,7 +54,7 @@ def test_importing_the_limits_module_does_not_load_the_rest_of_the_library() -> 
         "import sys, claim_check.limits; print(*sorted(name for name in sys.modules if name.startswith('claim_check')))"
         "; print('Producer' in dir(claim_check), claim_check.errors.Conflict is claim_check.Conflict)"
     )
-    done = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)  # noqa: S603 - ours
+    done = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)
     assert done.stdout.splitlines() == ["claim_check claim_check._former claim_check.limits", "True True"]
 
 

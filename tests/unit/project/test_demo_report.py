@@ -25,7 +25,6 @@ PAYLOAD, KEY, URL = "very secret content", "payloads/tenants/t-1/abc", "https://
 
 
 def log_line(seconds: float, event: str, sqs_message_id: str | None = "sqs-1", **fields: str) -> str:
-    """A line as a function logs it."""
     milliseconds = round(seconds * 1000)
     time = f"2026-07-01 10:00:{milliseconds // 1000:02d},{milliseconds % 1000:03d}+0000"
     ids = {"messageId": "doc-1", "sqsMessageId": sqs_message_id}
@@ -81,23 +80,18 @@ def test_a_step_that_was_not_logged_is_omitted() -> None:
 
 
 class Known(Scenario):
-    """A run whose outcome is known."""
-
     title = "Documents"
     about = "Files & more"
     columns = ("!message", "sent by", "as", ">size", "!outcome", ">seconds")
 
     def __init__(self, *problems: str) -> None:
-        """Its first message has these problems."""
         super().__init__()
         self._problems = problems
 
     def phases(self) -> Iterable[Sequence[Step]]:
-        """One message."""
         return [[("<b>PDF</b>", lambda: None)]]
 
     def look(self) -> list[Row]:
-        """Two outcomes."""
         facts = ("library", "claim", "627 bytes")
         return [
             Row("<b>PDF</b>", (*facts, "processed once", 1.25), self._problems),

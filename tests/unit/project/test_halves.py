@@ -14,13 +14,13 @@ from tests.support.pages import ROOT
 def pytest_command(target):
     """The call of pytest that Make would run."""
     command = ["make", "--dry-run", "--assume-old=setup", target]
-    printed = subprocess.check_output(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)  # noqa: S603 - our own
+    printed = subprocess.check_output(command, cwd=ROOT, env={"PATH": os.environ["PATH"]}, text=True)
     (line,) = (line for line in printed.splitlines() if " -m pytest " in line)
     return shlex.split(line)
 
 
 def output_of(target, *options):
-    return subprocess.check_output([*pytest_command(target), *options], cwd=ROOT, text=True).splitlines()  # noqa: S603 - our own
+    return subprocess.check_output([*pytest_command(target), *options], cwd=ROOT, text=True).splitlines()
 
 
 @pytest.mark.slow

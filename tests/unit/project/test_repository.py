@@ -23,7 +23,7 @@ def committed() -> list[str]:
     if git is None or not (ROOT / ".git").exists():
         pytest.skip("no git checkout")
     command = [git, "-C", str(ROOT), "ls-files", "--cached", "--others", "--exclude-standard", "-z"]
-    listed = subprocess.run(command, check=True, capture_output=True, text=True).stdout  # noqa: S603 - lists files
+    listed = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     return [name for name in listed.split("\0") if name and (ROOT / name).is_file()]
 
 
@@ -39,9 +39,7 @@ def test_no_folder_named_constructs_is_a_package() -> None:
 def imported_constructs(folder: Path) -> str:
     """Return which file `import constructs` finds when a program starts in a folder."""
     program = "import sys; sys.path.insert(0, ''); import constructs; print(constructs.__file__)"
-    found = subprocess.run(  # noqa: S603 - our own program
-        [sys.executable, "-c", program], cwd=folder, check=True, capture_output=True, text=True
-    )
+    found = subprocess.run([sys.executable, "-c", program], cwd=folder, check=True, capture_output=True, text=True)
     return found.stdout.strip()
 
 

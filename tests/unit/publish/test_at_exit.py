@@ -37,7 +37,7 @@ def publish():
     ids=["atexit", "thread"],
 )
 def test_a_batch_and_an_upload_in_parts_are_published(ending):
-    done = subprocess.run([sys.executable, "-c", PROGRAM + ending], capture_output=True, text=True, check=True)  # noqa: S603 - our own program
+    done = subprocess.run([sys.executable, "-c", PROGRAM + ending], capture_output=True, text=True, check=True)
     assert (done.stdout.strip(), done.stderr) == (str([*range(10), 6_000_000]), "")
 
 
@@ -51,7 +51,7 @@ def publish():
     claim_check.Producer.from_environment({VARIABLES}).publish_batch([event] * 11)
 """
     with publisher_shell(monkeypatch, tmp_path) as aws:
-        subprocess.run([sys.executable, "-c", program], check=True)  # noqa: S603 - our own program
+        subprocess.run([sys.executable, "-c", program], check=True)
     assert [request.body.count(b"MessageBody") for request in aws.requests] == [10, 1]
 
 

@@ -31,7 +31,6 @@ class Service:
     """A real client whose requests get prepared HTTP answers, and never leave the process."""
 
     def __init__(self, name):
-        """Prepare no answer."""
         self.name = name
         self.answers = []
         clients = Clients(boto3.Session(region_name="us-east-1", aws_access_key_id="x", aws_secret_access_key="x"))
@@ -43,12 +42,10 @@ class Service:
         return AWSResponse(request.url, status, {}, urllib3.HTTPResponse(io.BytesIO(body), preload_content=False))
 
     def send(self, *answers):
-        """Send one message."""
         self.answers = list(answers)
         return self.destinations.send_batch(DESTINATIONS[self.name], [MESSAGE])
 
     def accepted(self):
-        """The answer that accepts one message."""
         return self._batch("Successful", {"Id": "0", "MessageId": "m-ü"}, {"EventId": "m-ü"})
 
     def refused(self, code):
@@ -60,7 +57,6 @@ class Service:
         )
 
     def error(self, status, code):
-        """The answer that refuses the call."""
         if self.name == "sns":
             return (
                 status,

@@ -20,35 +20,25 @@ ID = UUID("0b5bd1a2-6f2f-4a3e-9d2b-5a3f6c2d9e10")
 
 
 class Status(enum.Enum):
-    """Neither text nor a number."""
-
     PAID = "paid"
 
 
 class Kind(str, enum.Enum):  # noqa: UP042 - its format differs from its value
-    """Text."""
-
     PLACED = "OrderPlaced"
 
 
 @dataclasses.dataclass
 class Line:
-    """A dataclass."""
-
     price: Decimal
 
 
 class Order(pydantic.BaseModel):
-    """A model."""
-
     order_id: UUID = pydantic.Field(alias="orderId")
     total: Decimal
     link: pydantic.HttpUrl
 
 
 class Holder(pydantic.BaseModel):
-    """A model of anything."""
-
     content: object
 
 

@@ -16,8 +16,6 @@ USERS = Table("users", partition_key="user_id")
 
 
 class Tagged(pydantic.BaseModel):
-    """Has a set."""
-
     tags: set[str]
 
 
@@ -26,7 +24,6 @@ class Sorted(Tagged):
 
     @pydantic.field_serializer("tags", when_used="json")
     def in_order(self, value):
-        """Sort the set."""
         return sorted(value)
 
 

@@ -55,7 +55,6 @@ class Setup:
     """A producer on fakes that share one list of calls."""
 
     def __init__(self, queue_url: str = STANDARD, **options: Any) -> None:
-        """Start empty."""
         self.clock, self.faults, self.url = ManualClock(), Faults(), queue_url
         self.objects = InMemoryObjects(self.clock, self.faults)
         self.queue = InMemoryQueues(self.clock, self.faults)
@@ -72,17 +71,14 @@ class Setup:
         )
 
     def messages(self) -> list[StoredMessage]:
-        """What is in the queue."""
         return self.queue.messages(self.url)
 
     def envelopes(self) -> list[envelope.Envelope]:
-        """What is in the queue, decoded."""
         return [envelope.decode(one.message.body) for one in self.messages()]
 
 
 @pytest.fixture
 def setup() -> Setup:
-    """A standard queue."""
     return Setup()
 
 
@@ -258,10 +254,7 @@ def test_a_small_file_is_sent_inline_only_when_its_content_type_is_json(setup: S
 
 def test_publishing_raises_a_publish_error_when_reading_the_payload_stream_fails(setup: Setup) -> None:
     class Broken(io.BytesIO):
-        """A disk that fails."""
-
         def read(self, size: int | None = -1, /) -> bytes:
-            """Fail."""
             raise RuntimeError(size)
 
     with pytest.raises(PublishError, match="RuntimeError"):
@@ -691,7 +684,7 @@ def test_thread_pool_of_size_one_runs_calls_in_order_without_starting_a_thread()
 
 
 @pytest.mark.parametrize("items, wait, in_place", [(1, True, True), (1, False, False), (2, True, False)])
-def test_running_a_single_task_synchronously_uses_the_calling_thread(items: int, wait: bool, in_place: bool) -> None:  # noqa: FBT001 - parameters of the test
+def test_running_a_single_task_synchronously_uses_the_calling_thread(items: int, wait: bool, in_place: bool) -> None:
     with ParallelCalls(4) as threads:
         results = threads.start(lambda _: threading.current_thread(), range(items), wait=wait)()
     assert (results[0] is threading.current_thread()) is in_place

@@ -37,13 +37,11 @@ class Pause:
     """Holds a thread until the event loop lets it continue."""
 
     def __init__(self):
-        """Within a running event loop."""
         self.loop = asyncio.get_running_loop()
         self.reached = asyncio.Event()
         self.ended = threading.Event()
 
     def __call__(self, *_):
-        """Wait in a thread."""
         self.loop.call_soon_threadsafe(self.reached.set)
         assert self.ended.wait(30), "the event loop is blocked"
 

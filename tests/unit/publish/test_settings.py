@@ -103,7 +103,6 @@ def test_a_standalone_producer_emits_metrics_after_each_call(
 
 
 def outputs_of(monkeypatch: pytest.MonkeyPatch, **outputs: str) -> None:
-    """A deployed stack with these outputs."""
     stack = {"Outputs": [{"OutputKey": key, "OutputValue": value} for key, value in outputs.items()]}
     client = SimpleNamespace(describe_stacks=lambda **_: {"Stacks": [stack]})
     monkeypatch.setattr(aws, "shared", lambda: SimpleNamespace(cloudformation=client))

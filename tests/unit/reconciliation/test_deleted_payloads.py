@@ -42,7 +42,6 @@ SEEN: Counter[str] = Counter()
 
 
 def unavailable(_message: Message, _tx: Transaction) -> None:
-    """Fail for a while."""
     raise TimeoutError
 
 
@@ -72,7 +71,6 @@ class Bucket:
         self._objects, self._faults = objects, faults
 
     def pages(self, *, bucket: str, prefix: str = "", start_after: str = "") -> Iterator[Sequence[ListedObject]]:
-        """One page."""
         with self._faults.around("page"):
             found = [(key, self._objects.head(bucket=bucket, key=key)) for key in self._objects.keys(bucket)]
         page = [
@@ -84,7 +82,6 @@ class Bucket:
             yield page
 
     def remove(self, versions: Mapping[str, str]) -> Mapping[str, str]:
-        """Delete them."""
         with self._faults.around("remove"):
             for key in versions:
                 self._objects.delete(BUCKET, key)
@@ -96,8 +93,7 @@ class History:
     """One bucket, two subscribers, and what happens to them."""
 
     def __init__(self, seed: int) -> None:
-        """Start one."""
-        self.random = random.Random(seed)  # noqa: S311 - a history, no secret
+        self.random = random.Random(seed)
         first = Subscriber(name="documents")
         second = Subscriber(name="search", clock=first.clock)
         second.objects = self.objects = first.objects
@@ -110,7 +106,6 @@ class History:
         self.redriven: set[str] = set()
 
     def run(self) -> None:
-        """Let things happen."""
         steps = (self.publish, self.publish_again, self.redrive, self.rerun, self.consume, self.consume, self.consume)
         for _ in range(STEPS):
             self.random.choice((*steps, self.wait, self.wait, lambda: self.reconcile(steps)))()
@@ -136,7 +131,6 @@ class History:
             self.on_the_way.append((self.clock.now() + delay, one, envelope))
 
     def publish_again(self) -> None:
-        """A producer repeats itself, at any time."""
         if self.published:
             self.publish(self.random.randint(1, self.published))
 

@@ -94,7 +94,6 @@ CASES: Final[dict[str, tuple[str, Setup]]] = {
 
 
 def classes(report: Report) -> dict[str, int]:
-    """The classes that were found."""
     return {name: report.counts[name] for name in CLASSES if report.counts[name]}
 
 
@@ -434,7 +433,7 @@ def test_an_interrupted_reconciliation_resumes_where_it_left_off() -> None:
 
 
 @pytest.mark.parametrize("restart", [False, True])
-def test_reconciliation_starts_over_when_the_prefix_changes_or_a_restart_is_requested(restart: bool) -> None:  # noqa: FBT001 - a pytest parameter
+def test_reconciliation_starts_over_when_the_prefix_changes_or_a_restart_is_requested(restart: bool) -> None:
     world = interrupted()
     prefix = SETTINGS.payload_prefix if restart else f"payloads/tenants/{TENANT}/"
     assert world.reconciliation(payload_prefix=prefix).run(restart=restart).counts["unknown"] == 150
@@ -464,20 +463,16 @@ class Completed:
     """Rows for whatever is asked."""
 
     def __init__(self) -> None:
-        """Count the reads."""
         self.reads = 0
 
     def rows(self, keys: Sequence[str]) -> Mapping[str, InboxRow]:
-        """Completed, each."""
         self.reads += -(-len(keys) // 100)
         return {key: replace(self._row, key=key, payload_key=listed_key(key)) for key in keys}
 
     def open_rows(self, consumer: str, *, state: InboxState | None = None) -> Iterator[InboxRow]:  # noqa: ARG002 - the port's
-        """None."""
         return iter(())
 
     def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:
-        """Never asked for."""
         raise NotImplementedError
 
     _row = InboxRow(key="", state="COMPLETED", consumer="documents", sqs_message_id="s", payload_bucket=BUCKET)

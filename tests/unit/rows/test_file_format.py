@@ -205,7 +205,7 @@ def test_message_rows_accepts_a_format():
 
 def test_creating_a_file_format_does_not_import_the_rows_package():
     program = "import sys, claim_check; claim_check.FileFormat(decimal=','); print('claim_check.rows' in sys.modules)"
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"  # noqa: S603 - our own program
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"
 
 
 class Priced(pydantic.BaseModel):
@@ -216,7 +216,6 @@ class Priced(pydantic.BaseModel):
     @pydantic.field_validator("price", mode="before")
     @classmethod
     def without_currency(cls, cell):
-        """Strip the sign."""
         return str(cell).strip("€$ ")
 
 

@@ -171,7 +171,6 @@ class WithModelValidator(pydantic.BaseModel):
     @pydantic.model_validator(mode="before")
     @classmethod
     def unchanged(cls, cells):
-        """Parses nothing itself."""
         return cells
 
 

@@ -13,8 +13,6 @@ CLEAN = '{"Order ID": 1, "price": 2.5}\n{"Order ID": 2, "tags": ["a"]}\n'
 
 @dataclass
 class Order:
-    """One required field."""
-
     order_id: int
     price: Decimal | None = Decimal(0)
     note: str = "none"

@@ -17,8 +17,6 @@ from tests.support.rows import SECRET, error_of, read, read_with_rejects
 
 
 class Size(Enum):
-    """Values of two types."""
-
     SMALL = "s"
     LARGE = 2
 
@@ -249,5 +247,5 @@ assert "claim_check.rows" not in sys.modules
 Sale = dataclasses.make_dataclass("Sale", [("cents", int)])
 run(lambda message, _: print(list(message.rows(Sale))), b"cents\\n5")
 """
-    printed = subprocess.check_output([sys.executable, "-c", program], text=True)  # noqa: S603 - our own program
+    printed = subprocess.check_output([sys.executable, "-c", program], text=True)
     assert "[Sale(cents=5)]" in printed

@@ -17,8 +17,6 @@ from tests.support.rows import SECRET, read_with_rejects
 
 @dataclass
 class Sale:
-    """A row with a number."""
-
     article: str
     cents: int
 

@@ -17,8 +17,6 @@ NAMES = [f"r{number}" for number in range(150)]
 
 @dataclass
 class Count:
-    """A row of the file."""
-
     name: str
     amount: int | None
 

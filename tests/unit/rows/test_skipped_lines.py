@@ -12,8 +12,6 @@ from tests.support.rows import error_of, read
 
 @dataclass
 class Order:
-    """A row of the files."""
-
     id: str
     amount: Decimal
 

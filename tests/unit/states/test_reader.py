@@ -17,8 +17,6 @@ NOT_SEEN = EventState(status="not-seen")
 
 
 class EmptyFile(PermanentError):
-    """An error of the application."""
-
     code = "EmptyFile"
 
 
@@ -34,7 +32,6 @@ class Pipeline(Fakes):
     """A consumer, with a producer and a reader of states."""
 
     def __post_init__(self):
-        """Connect them."""
         super().__post_init__()
         self.runtime = self.clock.runtime()
         writer = PayloadWriter(self.objects, bucket=BUCKET, before_send_seconds=3600, runtime=self.runtime)
@@ -58,7 +55,6 @@ class Pipeline(Fakes):
         return state.status, state.code, state.attempts
 
     def only_row(self):
-        """The row of the only event."""
         (row,) = self.table.rows.values()
         return row
 

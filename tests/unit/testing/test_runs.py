@@ -19,13 +19,10 @@ DOCUMENTS = Table("documents", partition_key="pk")
 
 
 class EmptyDocument(PermanentError):
-    """The file holds nothing."""
-
     code = "EmptyDocument"
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    """Write one row about a file."""
     content = message.read()
     if not content:
         raise EmptyDocument("the file is empty")
@@ -69,7 +66,6 @@ def keep(message: Message, tx: Transaction) -> None:
 
 
 def saved(*texts: bytes, group: str | None = "plan") -> list[Event]:
-    """An event for each text."""
     return [
         Event("Saved", tenant_id="acme", message_id=f"v{place}", payload=text, group_id=group)
         for place, text in enumerate(texts)

@@ -185,7 +185,6 @@ def test_the_schema_accepts_a_full_declaration() -> None:
 
 
 def handle(setup: UploadWorld, **request: Any) -> Any:
-    """Hand a raw request over."""
     return UploadApi(setup.uploads()).handle({"routeKey": GRANT_ROUTE, **request})
 
 

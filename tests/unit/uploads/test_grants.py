@@ -85,7 +85,7 @@ def test_a_repeated_upload_gets_a_412_and_can_still_be_confirmed() -> None:
 
 
 @pytest.mark.parametrize("fifo", [False, True])
-def test_a_repeated_confirm_returns_the_same_response(fifo: bool) -> None:  # noqa: FBT001 - a parameter of the test
+def test_a_repeated_confirm_returns_the_same_response(fifo: bool) -> None:
     setup = UploadWorld(fifo=fifo)
     declared = declaration(groupId="g-1" if fifo else None)
     setup.uploaded(declared)
@@ -194,7 +194,7 @@ def test_a_tenant_cannot_grant_or_confirm_another_tenants_upload() -> None:
 
 
 @pytest.mark.parametrize("age, late", [(MARGIN, False), (0, False), (-1, True), (-MARGIN, True)])
-def test_an_upload_about_to_expire_cannot_be_confirmed(age: int, late: bool) -> None:  # noqa: FBT001 - a parameter of the test
+def test_an_upload_about_to_expire_cannot_be_confirmed(age: int, late: bool) -> None:
     """``age`` is what is left until an hour before the rule strikes."""
     setup = UploadWorld()
     setup.uploaded(declaration())

@@ -227,7 +227,6 @@ class SimulatedLambda:
         return moment
 
     def send(self, sent: float, name: str) -> None:
-        """Make a message visible."""
         self.waiting.append((sent, name))
         self.invoke()
 

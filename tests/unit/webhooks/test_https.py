@@ -42,7 +42,6 @@ def only_our_server(server, monkeypatch):
 
 
 def trust(monkeypatch: pytest.MonkeyPatch, certificate: Path) -> None:
-    """Trust this certificate only."""
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     https._tls.cache_clear()
 
@@ -50,7 +49,6 @@ def trust(monkeypatch: pytest.MonkeyPatch, certificate: Path) -> None:
 def post(
     url: str, body: bytes = b"{}", *, allow_private: bool = False, on_slow: Callable[[], object] = lambda: None
 ) -> Answer:
-    """As `https.post`."""
     return https.post(url, body, {}, allow_private=allow_private, now=time.time(), on_slow=on_slow)
 
 
@@ -63,7 +61,6 @@ def request(
     allow_private: bool = True,
     on_slow: Callable[[], object] = lambda: None,
 ) -> Answer:
-    """One request."""
     url = f"https://{host}:{server.server_port}/{path}"
     return post(url, body, allow_private=allow_private, on_slow=on_slow)
 

@@ -28,13 +28,11 @@ OUTAGE = Unavailable("the service did not answer")
 
 @pytest.fixture
 def world() -> Fakes:
-    """A pipeline on a standard queue."""
     return Fakes()
 
 
 @pytest.fixture
 def fifo() -> Fakes:
-    """A pipeline on a FIFO queue."""
     return Fakes(fifo=True)
 
 

@@ -22,7 +22,6 @@ def world():
 
 
 def received(world):
-    """The messages that a worker holds."""
     return [stored for stored in world.queued() if stored.visible_at > world.clock.now()]
 
 

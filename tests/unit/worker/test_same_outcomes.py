@@ -35,22 +35,16 @@ CUSTOMER = ContextVar("customer")
 
 
 class Seen(NamedTuple):
-    """What happens to each of the messages."""
-
     calls: int
     value: object = None
     dead_lettered: str | None = None
 
 
 class Kind(Enum):
-    """Event types, as an application lists them."""
-
     UPLOADED = EVENT_TYPE
 
 
 class Rejected(PermanentError):
-    """A handler's own reason to dead-letter."""
-
     code = "Rejected"
 
 

@@ -15,7 +15,6 @@ def publish(request, _context):
 
 
 def stage(request, _context):
-    """Commit an event to the outbox."""
     outbox = Outbox.from_environment()
     with suppress(AlreadyStaged), outbox.transaction() as tx:
         outbox.stage(_event(request), tx)

@@ -36,7 +36,6 @@ class Narrowed:
     pipeline: ClaimCheckPipeline
 
     def producer_environment(self) -> Mapping[str, str]:
-        """The pipeline's own."""
         return self.pipeline.producer_environment()
 
     def grant_publish(self, grantee: iam.IGrantable) -> iam.Grant:

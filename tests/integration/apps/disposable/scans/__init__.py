@@ -4,5 +4,4 @@ from claim_check import Message, Transaction
 
 
 def handle(message: Message, _: Transaction) -> None:
-    """Read the payload."""
     message.read()

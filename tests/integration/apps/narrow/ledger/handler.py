@@ -21,7 +21,6 @@ def book(message: Message, tx: Transaction) -> None:
 
 
 def derive(message: Message, _: Transaction) -> None:
-    """Store data beside the payload."""
     message.derive(message.read() + b", derived")
 
 

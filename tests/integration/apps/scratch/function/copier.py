@@ -9,7 +9,6 @@ from botocore.exceptions import ClientError
 
 
 def handler(event: dict[str, Any], _context: object) -> dict[str, Any]:
-    """Handle a batch."""
     s3 = boto3.client("s3")
     for record in event["Records"]:
         closed = "allowed"
