@@ -35,7 +35,7 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-node@v6
         with:
-          node-version: "22"
+          node-version: "24"
           package-manager-cache: false
       - run: make setup
       - uses: aws-actions/configure-aws-credentials@v6
@@ -77,7 +77,7 @@ jobs:
           python-version: "3.11"
       - uses: actions/setup-node@v6
         with:
-          node-version: "22"
+          node-version: "24"
           package-manager-cache: false
       - run: make setup
       - uses: aws-actions/configure-aws-credentials@v6

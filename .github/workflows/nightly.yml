@@ -22,6 +22,6 @@ jobs:
           python-version: "3.11" # the oldest supported version
       - uses: actions/setup-node@v6
         with:
-          node-version: "22"
+          node-version: "24"
           package-manager-cache: false
       - run: make test-all

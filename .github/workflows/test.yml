@@ -30,7 +30,7 @@ jobs:
           python-version: ${{ matrix.python }}
       - uses: actions/setup-node@v6
         with:
-          node-version: "22"
+          node-version: "24"
           package-manager-cache: false
       - run: make test
       - run: make test-slow
@@ -48,7 +48,7 @@ jobs:
           python-version: "3.14"
       - uses: actions/setup-node@v6
         with:
-          node-version: "22"
+          node-version: "24"
           package-manager-cache: false
       - run: make run
       - run: make test
