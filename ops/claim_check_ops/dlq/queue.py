@@ -319,31 +319,17 @@ class DeadLetterQueue:
         """
         sample = Sample()
         archived = set[str]()
-        reads_all = limit is None and visit is None
-        counted = None if reads_all else (limit or 0) + COUNTED_AHEAD
         with self.sources(sample.hidden) as sources, ExitStack() as reading:
-            sample.totals |= {source.name: self.count(source, counted) for source in sources}
-            sample.counted_all = counted is None or sample.totals.get(ArchiveSource.name, 0) < counted
+            self._estimate_totals(sample, sources, limit, may_stop_early=visit is not None)
             for source in sources:
                 windows = self.ahead(source, _windows(source, (limit or sys.maxsize) - sample.received))
                 for window in reading.enter_context(closing(windows)):
-                    messages = self.inspector.read(window, source=source.name)
-                    if isinstance(source, ArchiveSource):
-                        messages = list(map(source.dated, messages))
-                    new = [message for message in messages if message.id not in archived]  # skip archived duplicates
-                    archived |= {message.id for message in new if source.name == ArchiveSource.name}
-                    sample.other_queues.update(
-                        message.source_queue or "-" for message in new if message.origin == "other"
-                    )
-                    new = [message for message in new if message.origin != "other"]
+                    messages = self._decode(source, window)
+                    new = _tally(sample, source, messages, archived)
                     sample.messages += filter(keep, new if bodies else map(without_body, new))
-                    sample.seen += len(new)
-                    sample.received += len(messages)
-                    if source.name == ArchiveSource.name:  # the archive is read first
-                        sample.totals[source.name] = max(sample.totals[source.name], sample.received)
                     on_progress(sample.seen, sum(sample.totals.values()))
                     source.keep()
-                    if visit and visit(source, [message for message in messages if message.origin != "other"]):
+                    if visit and visit(source, _without_other_queues(messages)):
                         sample.complete = False
                         return sample
                 if source.name == ArchiveSource.name and sample.received != limit:  # the archive was read to its end
@@ -351,6 +337,40 @@ class DeadLetterQueue:
                 sample.at_limit = is_at_limit(source)
         sample.complete = limit is None or sample.received < limit
         return sample
+
+    def _estimate_totals(
+        self, sample: Sample, sources: Sequence[Source], limit: int | None, *, may_stop_early: bool
+    ) -> None:
+        reads_all = limit is None and not may_stop_early
+        count_up_to = None if reads_all else (limit or 0) + COUNTED_AHEAD
+        sample.totals |= {source.name: self.count(source, count_up_to) for source in sources}
+        sample.counted_all = count_up_to is None or sample.totals.get(ArchiveSource.name, 0) < count_up_to
+
+    def _decode(self, source: Source, window: Sequence[Delivery]) -> Sequence[DeadLetteredMessage]:
+        messages = self.inspector.read(window, source=source.name)
+        return list(map(source.dated, messages)) if isinstance(source, ArchiveSource) else messages
+
+
+def _tally(
+    sample: Sample, source: Source, messages: Sequence[DeadLetteredMessage], archived: set[str]
+) -> list[DeadLetteredMessage]:
+    """Add a window to the sample's counts, and return its new messages from the selected source queues.
+
+    ``archived`` collects the IDs of archived messages, so that their duplicates in the queue don't count as new.
+    """
+    new = [message for message in messages if message.id not in archived]
+    selected = _without_other_queues(new)
+    sample.other_queues.update(message.source_queue or "-" for message in new if message.origin == "other")
+    sample.seen += len(selected)
+    sample.received += len(messages)
+    if source.name == ArchiveSource.name:  # the archive is read first
+        archived.update(message.id for message in new)
+        sample.totals[source.name] = max(sample.totals[source.name], sample.received)
+    return selected
+
+
+def _without_other_queues(messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
+    return [message for message in messages if message.origin != "other"]
 
 
 def selected_messages(sample: Sample, selection: Selection, now: float) -> list[DeadLetteredMessage]:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import shlex
 from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Annotated, cast
 
 import typer
 from rich.console import Console
+from rich.table import Table
 
 from claim_check_ops import terminal
 from claim_check_ops.deployments import for_consumer
@@ -40,11 +43,12 @@ from claim_check_ops.dlq.options import (
     Since,
     SourceQueue,
 )
-from claim_check_ops.dlq.queue import selected_messages
+from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, selected_messages
 from claim_check_ops.dlq.replacement import Replacement
 from claim_check_ops.dlq.replacement_views import show_plan, show_result, show_warnings
 from claim_check_ops.dlq.tenants import require_certain_tenant
 from claim_check_ops.dlq.uploads import is_by_name
+from claim_check_ops.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.events.loads import what_stays
 from claim_check_ops.options import (
     Consumer,
@@ -213,47 +217,65 @@ def delete(
     with open_dlq(
         function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
     ) as dlq:
-        find_expired = partial(
-            only_in_inbox, dlq, selection if archive else Selection()
-        )  # they could still be archived
+        # With --no-archive, a message that seems to have expired could still be archived.
+        find_expired = partial(only_in_inbox, dlq, selection if archive else Selection())
         exact = selection if dry_run else unambiguous(dlq, selection, further=find_expired)
         deletion = Deletion(dlq, exact, note)
-        copies = deletion.copies
-        refused = deletion.refused
-        try:
+        with _naming_backup_if_interrupted(deletion):
             sample = receive_sample(dlq, None, visit=None if dry_run else deletion.visit, bodies=False)
             expired = find_expired(sample)
             sample.messages += expired
             if not dry_run:
                 deletion.remove_from_inbox(expired)
-        except KeyboardInterrupt:
-            if copies.exists():
-                terminal.echo(f"Copies of the deleted messages are in {copies}.", err=True)
-            raise
         selected = checked_selection(dlq, sample, exact) if dry_run else selected_messages(sample, exact, deletion.now)
-        rows = [(*kind, count) for kind, count in Counter(message.kind for message in selected).most_common()]
-        table = terminal.table(None, ("reason", "tenant", "type", ">messages"), rows)
+        selected_ids = [message.id for message in selected]
+
         unmatched = report_unmatched(selection, ids_of(selected), is_partial=sample.is_partial)
         document = {
             "dryRun": dry_run,
             "unmatchedIds": unmatched,
-            "messages": [message.id for message in selected],
-            "notDeleted": sorted(refused),
+            "messages": selected_ids,
+            "notDeleted": sorted(deletion.refused),
             "unseen": sample.unseen,
+            "copies": str(deletion.copies) if deletion.copies.exists() else None,
         }
-        where = str(copies) if copies.exists() else None
-        done = f"Deleted {len(selected) - len(refused):,} of {counted(len(selected), 'selected message')}."
-        if where:
-            done += f" A backup is in {where}."
-        todo = f"Nothing was deleted. To delete {counted(len(selected), 'message')}, add --go."
-        given_up = [message for message in selected if not (message.is_conflict and is_by_name(dlq.settings, message))]
-        by_name = all(is_by_name(dlq.settings, message) for message in given_up)
-        summary = views.summary(sample, only_in_inbox=len(expired))
-        lines = [what_stays((message.row for message in given_up), by_name=by_name), summary]
-        parts = [table, *filter(None, lines), todo if dry_run else done] if selected else lines[1:]
-        terminal.show({**document, "copies": where}, *parts, as_json=as_json)
+        parts: list[Table | str] = [views.summary(sample, only_in_inbox=len(expired))]
+        if selected:
+            parts = [*_describe_selected(dlq, selected), *parts, _outcome(deletion, len(selected), dry_run=dry_run)]
+        terminal.show(document, *parts, as_json=as_json)
         warn_of_unseen(sample, as_json=as_json)
         if deletion.left_in_inbox:
             terminal.echo(LEFT_IN_INBOX, err=True)
-        found_all = identity and set(identity) <= {message.id for message in selected}
-        exit_if_incomplete(sample, failed=bool(refused or unmatched or (sample.unseen and not found_all)))
+        failed = deletion.refused or unmatched or _may_have_missed(sample, selection, selected_ids)
+        exit_if_incomplete(sample, failed=bool(failed))
+
+
+@contextmanager
+def _naming_backup_if_interrupted(deletion: Deletion) -> Iterator[None]:
+    try:
+        yield
+    except KeyboardInterrupt:
+        if deletion.copies.exists():
+            terminal.echo(f"Copies of the deleted messages are in {deletion.copies}.", err=True)
+        raise
+
+
+def _may_have_missed(sample: Sample, selection: Selection, sqs_ids: Sequence[str]) -> bool:
+    found_all = selection.ids and set(selection.ids) <= set(sqs_ids)
+    return sample.unseen > 0 and not found_all
+
+
+def _describe_selected(dlq: DeadLetterQueue, selected: Sequence[DeadLetteredMessage]) -> Iterator[Table | str]:
+    rows = [(*kind, count) for kind, count in Counter(message.kind for message in selected).most_common()]
+    yield terminal.table(None, ("reason", "tenant", "type", ">messages"), rows)
+    given_up = [message for message in selected if not (message.is_conflict and is_by_name(dlq.settings, message))]
+    by_name = all(is_by_name(dlq.settings, message) for message in given_up)
+    if warning := what_stays((message.row for message in given_up), by_name=by_name):
+        yield warning
+
+
+def _outcome(deletion: Deletion, count: int, *, dry_run: bool) -> str:
+    if dry_run:
+        return f"Nothing was deleted. To delete {counted(count, 'message')}, add --go."
+    backup = f" A backup is in {deletion.copies}." if deletion.copies.exists() else ""
+    return f"Deleted {count - len(deletion.refused):,} of {counted(count, 'selected message')}.{backup}"

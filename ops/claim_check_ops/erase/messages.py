@@ -5,14 +5,14 @@ from __future__ import annotations
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.errors import UntrustedReference
 from claim_check.messages.delivery import Delivery, queue_name
 from claim_check.settings import ForeignMessages
 from claim_check_ops.deployments import for_consumer
-from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue, is_at_limit
+from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue, Source, is_at_limit
 from claim_check_ops.dlq.views import why_unseen
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import note_payload
@@ -46,7 +46,6 @@ def erase_messages(
         on_found: Called with the inbox key of each matching message that has one.
     """
     dlq = dlqs[0]
-    consumer = dlq.settings.consumer
     of_others = defaultdict[str, list[str]](list)
     with dlq.sources(set()) as sources:
         for source in sources:
@@ -64,36 +63,58 @@ def erase_messages(
                 selected = [message.delivery for message in own]
                 refused = () if report.dry_run else source.remove(selected)
                 report.not_deleted += [f"dead-lettered message {identity}" for identity in refused]
-                report.not_deleted += [
-                    f"dead-lettered message {message.id} of {consumer} is not a valid event, but mentions the "
-                    f"tenant or an event that you are erasing. Fix: {_check_and_delete(message, dlqs)}"
-                    for message in messages
-                    if _may_be_selected(message, selection)
-                ]
-                report.not_deleted += [
-                    f"dead-lettered message {message.id} of {consumer} cannot be decoded here, and may contain "
-                    f"data that you are erasing. Fix: {_check_and_delete(message, dlqs)}"
-                    for message in messages
-                    if _may_have_tenant(message, selection, dlq.settings.foreign)
-                ]
-                report.not_deleted += [
-                    f"archived message {delivery.sqs_message_id} of {consumer} cannot be read: {delivery.error}"
-                    for delivery in window
-                    if isinstance(delivery, UnreadableDelivery)
-                ]
+                report.not_deleted += _uncertain_lines(messages, dlqs, selection)
+                report.not_deleted += _unreadable_lines(window, dlq)
                 unseen -= len(messages)
                 yield len(selected) - len(refused)
                 source.keep()
-            if unseen > 0 or is_at_limit(source):
-                missed = counted(max(1, unseen), "dead-lettered message")
-                why = why_unseen(at_limit=is_at_limit(source))
-                report.not_deleted.append(f"about {missed} of {consumer} could not be searched: {why}")
-    for queue, ids in of_others.items():
-        filters = [f"--id {identity}" for identity in ids] if selection.ids else [f"--tenant {report.tenant_id}"]
+            report.not_deleted += _unsearched_lines(source, dlq, unseen)
+    left_to_others.extend(_other_queue_lines(of_others, dlq, selection, report.tenant_id))
+
+
+def _uncertain_lines(
+    messages: Sequence[DeadLetteredMessage], dlqs: Sequence[DeadLetterQueue], selection: Selection
+) -> list[str]:
+    settings = dlqs[0].settings
+    invalid = [
+        f"dead-lettered message {message.id} of {settings.consumer} is not a valid event, but mentions the "
+        f"tenant or an event that you are erasing. Fix: {_check_and_delete(message, dlqs)}"
+        for message in messages
+        if _may_be_selected(message, selection)
+    ]
+    undecoded = [
+        f"dead-lettered message {message.id} of {settings.consumer} cannot be decoded here, and may contain "
+        f"data that you are erasing. Fix: {_check_and_delete(message, dlqs)}"
+        for message in messages
+        if _may_have_tenant(message, selection, settings.foreign)
+    ]
+    return invalid + undecoded
+
+
+def _unreadable_lines(window: Sequence[Delivery], dlq: DeadLetterQueue) -> list[str]:
+    return [
+        f"archived message {delivery.sqs_message_id} of {dlq.settings.consumer} cannot be read: {delivery.error}"
+        for delivery in window
+        if isinstance(delivery, UnreadableDelivery)
+    ]
+
+
+def _unsearched_lines(source: Source, dlq: DeadLetterQueue, unseen: int) -> Iterator[str]:
+    if unseen > 0 or is_at_limit(source):
+        missed = counted(max(1, unseen), "dead-lettered message")
+        why = why_unseen(at_limit=is_at_limit(source))
+        yield f"about {missed} of {dlq.settings.consumer} could not be searched: {why}"
+
+
+def _other_queue_lines(
+    ids_by_queue: Mapping[str, list[str]], dlq: DeadLetterQueue, selection: Selection, tenant_id: str
+) -> Iterator[str]:
+    for queue, ids in ids_by_queue.items():
+        filters = [f"--id {identity}" for identity in ids] if selection.ids else [f"--tenant {tenant_id}"]
         delete = _delete(dlq, "--source-queue", shlex.quote(queue), *filters)
-        left_to_others.append(
-            f"{counted(len(ids), 'message')} in the dead-letter queue of {consumer} came from the queue {queue}. Fix: "
-            f"erase the data of that queue's consumer, or {delete}"
+        yield (
+            f"{counted(len(ids), 'message')} in the dead-letter queue of {dlq.settings.consumer} came from the queue "
+            f"{queue}. Fix: erase the data of that queue's consumer, or {delete}"
         )
 
 

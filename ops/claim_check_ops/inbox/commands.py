@@ -36,7 +36,12 @@ from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import AsJson, counted, format_duration, iso, wrapped_command
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rich.table import Table
+
     from claim_check.consume.inbox import InboxRow
+    from claim_check.settings import ConsumerSettings
 
 OpenState = Literal["IN_PROGRESS", "FAILED", "DEAD_LETTERING", "DEAD_LETTERED"]
 
@@ -141,6 +146,18 @@ def list_rows(
         "complete": complete,
         "rows": [row_document(row, now=now) for row in rows],
     }
+    tables = [_rows_table(rows, now)] if rows else []
+    terminal.show(document, *tables, as_json=as_json)
+    if as_json:
+        return
+    is_filtered = bool(state or reason or stuck or tenant)
+    terminal.echo(
+        _listed(len(rows), len(matching), filtered=is_filtered, cut_at=None if complete else max_rows), err=True
+    )
+    _suggest_commands(rows, settings, tenant)
+
+
+def _rows_table(rows: Sequence[InboxRow], now: float) -> Table:
     headings = ["!event", "tenant", "type", "state", "code", ">attempts", ">idle", "SQS message"]
     cells = [_cells(row, now) for row in rows]
     if any(map(committed_items, rows)):
@@ -149,14 +166,10 @@ def list_rows(
             (*line, f"{row.position.items:,}" if row.position.items else None)
             for line, row in zip(cells, rows, strict=True)
         ]
-    tables = [terminal.table(None, headings, cells)] if rows else []
-    terminal.show(document, *tables, as_json=as_json)
-    if as_json:
-        return
-    is_filtered = bool(state or reason or stuck or tenant)
-    terminal.echo(
-        _listed(len(rows), len(matching), filtered=is_filtered, cut_at=None if complete else max_rows), err=True
-    )
+    return terminal.table(None, headings, cells)
+
+
+def _suggest_commands(rows: Sequence[InboxRow], settings: ConsumerSettings, tenant: str | None) -> None:
     if blocking := [row for row in rows if settings.dlq_url is None and row.last_code and has_message(row)]:
         terminal.echo("To save the first failed message and run your handler on it:", err=True)
         terminal.echo(f"  {export_command(blocking[0], settings)}", err=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import time
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from claim_check.aws import wiring
@@ -29,31 +30,39 @@ def skip_event(
     now = time.time()
     named = find(store, identity, consumer=settings.consumer, tenant=tenant, with_rejections=settings.dlq_url is None)
     rows = [row for row in named if can_be_skipped(row, now)]
-    failing = rows + [row for row in named if row not in rows and _is_being_retried(row)]
-    if rows and len(failing) > 1:
-        keys = ", ".join(sorted(row.key for row in failing))
-        raise InvalidSetting(
-            f"{identity}: {len(failing)} failed events. Fix: add --tenant, or name one by its key: {keys}"
-        )
     if not rows:
-        known = named or find_completed(store, identity, consumer=settings.consumer, tenant=tenant)
-        if known and all(row.state == "COMPLETED" and row.last_code == SKIPPED for row in known):
-            when = terminal.iso(known[0].updated_at)
-            raise InvalidSetting(f"{identity} was already skipped at {when} ({known[0].last_message})")
-        if running := [row for row in named if row.state == "IN_PROGRESS"]:
-            advice = next_step(running[0], settings, now=now, then="run this command again if that attempt fails")
-            raise InvalidSetting(f"{identity} can't be skipped right now. {advice}")
-        if any(row.state == "DEAD_LETTERED" for row in named):
-            command = for_consumer(f"dlq delete --id {shlex.quote(identity)}", settings)
-            raise InvalidSetting(f"{identity} is already dead-lettered. Fix: to discard it, run `{command}`")
-        raise InvalidSetting(
-            f"{identity}: no event with this ID is waiting for a retry. "
-            f"Fix: see `{for_consumer('inbox list', settings)}`"
-        )
+        _reject_skipped(identity, named or find_completed(store, identity, consumer=settings.consumer, tenant=tenant))
+        raise InvalidSetting(_why_not_skippable(identity, named, settings, now))
+    _reject_ambiguous(identity, rows + [row for row in named if row not in rows and _is_being_retried(row)])
     if not dry_run:
         text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
         Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)
     return rows[0]
+
+
+def _reject_skipped(identity: str, known: Sequence[InboxRow]) -> None:
+    if known and all(row.state == "COMPLETED" and row.last_code == SKIPPED for row in known):
+        when = terminal.iso(known[0].updated_at)
+        raise InvalidSetting(f"{identity} was already skipped at {when} ({known[0].last_message})")
+
+
+def _why_not_skippable(identity: str, named: Sequence[InboxRow], settings: ConsumerSettings, now: float) -> str:
+    if running := [row for row in named if row.state == "IN_PROGRESS"]:
+        advice = next_step(running[0], settings, now=now, then="run this command again if that attempt fails")
+        return f"{identity} can't be skipped right now. {advice}"
+    if any(row.state == "DEAD_LETTERED" for row in named):
+        command = for_consumer(f"dlq delete --id {shlex.quote(identity)}", settings)
+        return f"{identity} is already dead-lettered. Fix: to discard it, run `{command}`"
+    command = for_consumer("inbox list", settings)
+    return f"{identity}: no event with this ID is waiting for a retry. Fix: see `{command}`"
+
+
+def _reject_ambiguous(identity: str, failing: Sequence[InboxRow]) -> None:
+    if len(failing) > 1:
+        keys = ", ".join(sorted(row.key for row in failing))
+        raise InvalidSetting(
+            f"{identity}: {len(failing)} failed events. Fix: add --tenant, or name one by its key: {keys}"
+        )
 
 
 def _is_being_retried(row: InboxRow) -> bool:

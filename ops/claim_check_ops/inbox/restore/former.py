@@ -129,7 +129,7 @@ class InboxComparison:
         excluded = []
         for row, present in self._pairs(former, live):
             self._note_erasure(row, present)
-            if can_be_rerun(row) and (present is None or (present.owner, present.state) != (row.owner, row.state)):
+            if _is_undone(row, present):
                 undone.append(row)
             if self._selection.has_row(row):
                 seen |= ids.of(row)
@@ -138,7 +138,7 @@ class InboxComparison:
                 differing.append((row, present))
             if not is_selected and self._is_missing_from_group(row, present):
                 excluded.append(row)
-            if present is None and row.ttl > self._now and (is_given_up(row) or is_deleted(row)):
+            if self._is_lost_record(row, present):
                 (records if is_selected else other_records).append(row)
         self._selection.refuse_ambiguous((tenant_of(row), ids.of(row)) for row, _ in differing)
         missing = MissingEvents(unknown_ids=self._selection.ids_not_among(seen), undone=undone)
@@ -146,15 +146,22 @@ class InboxComparison:
         missing.records = self._to_copy(records)
         missing.other_records = self._to_copy(other_records)
         for row, present in sorted(differing, key=lambda pair: (pair[0].updated_at, pair[0].first_seen_at)):
-            if reason := _why_never(row, present) or self._why_not_unless_named(row, present):
-                name = row.message_id or min(ids.of(row), default=None)  # an erased row has no ID
-                missing.left_out.append((replace(row, message_id=name), reason + self._how_to_repeat(row, present)))
-                missing.falls_short |= reason == ID_REUSED or unknown_state_of(row) is not None
-                continue
-            missing.rows.append(row)
-            if present is not None and replaced_key(row.key, present.event_fingerprint) in self._markers:
-                missing.replaced[row.key] = present
+            self._add_event(missing, row, present)
         return missing
+
+    def _add_event(self, missing: MissingEvents, row: InboxRow, present: InboxRow | None) -> None:
+        """List an event either as one to send, or as left out with the reason."""
+        if reason := _why_never(row, present) or self._why_not_unless_named(row, present):
+            name = row.message_id or min(self._selection.event_ids.of(row), default=None)  # an erased row has no ID
+            missing.left_out.append((replace(row, message_id=name), reason + self._how_to_repeat(row, present)))
+            missing.falls_short |= reason == ID_REUSED or unknown_state_of(row) is not None
+            return
+        missing.rows.append(row)
+        if present is not None and replaced_key(row.key, present.event_fingerprint) in self._markers:
+            missing.replaced[row.key] = present
+
+    def _is_lost_record(self, row: InboxRow, present: InboxRow | None) -> bool:
+        return present is None and row.ttl > self._now and (is_given_up(row) or is_deleted(row))
 
     def _is_missing_from_group(self, row: InboxRow, present: InboxRow | None) -> bool:
         if not is_fifo(self._settings.queue_url) or not was_processed(row):
@@ -278,6 +285,10 @@ def _without_position(row: InboxRow) -> InboxRow:
 def was_processed(row: InboxRow) -> bool:
     """Return whether an event was completed rather than skipped."""
     return can_be_rerun(row) and not was_skipped(row)
+
+
+def _is_undone(row: InboxRow, present: InboxRow | None) -> bool:
+    return can_be_rerun(row) and (present is None or (present.owner, present.state) != (row.owner, row.state))
 
 
 def _is_id_reused(row: InboxRow, present: InboxRow | None) -> bool:

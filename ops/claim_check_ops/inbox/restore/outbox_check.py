@@ -23,6 +23,7 @@ from claim_check_ops.inventory import DeploymentNotFound
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
     from claim_check_ops.inbox.rerun import KeptMessages
     from claim_check_ops.inbox.restore.former import MissingEvents
@@ -50,8 +51,7 @@ def compare_with_outboxes(
     if not (missing.rows or missing.left_out or missing.other_records):
         return
     fifo = is_fifo(events.settings.queue_url)
-    unprocessed = [row for row, _ in missing.left_out if not was_processed(row) and not unknown_state_of(row)]
-    sought = [*missing.rows, *unprocessed]
+    sought = [*missing.rows, *_unprocessed(missing)]
     unstaged = UnstagedEvents({}, set(), set())
     unsent: dict[str, OutboxRow] = {}
     try:
@@ -64,21 +64,45 @@ def compare_with_outboxes(
         missing.falls_short |= bool(sought) and not (is_named or isinstance(error, DeploymentNotFound))
     missing.records += [row for row in missing.other_records if row.key in unsent]  # or the relay would revive them
     _note_renamed_unprocessed(missing, unstaged)
-    reasons = {key: _RENAMED.format(new_id) for key, new_id in unstaged.renamed.items()}
-    reasons |= dict.fromkeys(unstaged.changed, ID_REUSED)
+    reasons = _restaged_differently(unstaged)
     if fifo:
         reasons |= _waiting_for_relay(missing, set(reasons), unsent)
-    left_out = [(row, reasons[row.key]) for row in missing.rows if row.key in reasons]
-    missing.left_out += left_out
-    missing.renamed = {unstaged.renamed[row.key]: row for row, _ in left_out if row.key in unstaged.renamed}
-    missing.waiting = [row for row, reason in left_out if reason == _SEND_LATER or row.key in unsent]
-    missing.waiting += [missing.renamed[row.message_id] for row in unsent.values() if row.message_id in missing.renamed]
-    missing.falls_short |= any(reason in {ID_REUSED, _SEND_LATER} for _, reason in left_out)
-    missing.rows = [row for row in missing.rows if row.key not in reasons]
+    left_out = _leave_out(missing, reasons)
+    _note_left_to_relay(missing, left_out, unstaged.renamed, unsent)
     missing.unstaged = [row for row in missing.rows if row.key in unstaged.absent]
     if left_out and (failed := sum(row.state == "FAILED" for row in unsent.values())):
         terminal.echo(_FAILED_ROWS.format(counted(failed, "message")), err=True)
         missing.falls_short = True
+
+
+def _unprocessed(missing: MissingEvents) -> list[InboxRow]:
+    return [row for row, _ in missing.left_out if not was_processed(row) and not unknown_state_of(row)]
+
+
+def _restaged_differently(unstaged: UnstagedEvents) -> dict[str, str]:
+    """Return the reason, by key, for each event that the outbox has with another ID or other content."""
+    renamed = {key: _RENAMED.format(new_id) for key, new_id in unstaged.renamed.items()}
+    return renamed | dict.fromkeys(unstaged.changed, ID_REUSED)
+
+
+def _leave_out(missing: MissingEvents, reasons: Mapping[str, str]) -> list[tuple[InboxRow, str]]:
+    """Move the events that have a reason from ``rows`` to ``left_out``, and return them."""
+    left_out = [(row, reasons[row.key]) for row in missing.rows if row.key in reasons]
+    missing.rows = [row for row in missing.rows if row.key not in reasons]
+    missing.left_out += left_out
+    missing.falls_short |= any(reason in {ID_REUSED, _SEND_LATER} for _, reason in left_out)
+    return left_out
+
+
+def _note_left_to_relay(
+    missing: MissingEvents,
+    left_out: Collection[tuple[InboxRow, str]],
+    new_ids: Mapping[str, str],
+    unsent: Mapping[str, OutboxRow],
+) -> None:
+    missing.renamed = {new_ids[row.key]: row for row, _ in left_out if row.key in new_ids}
+    missing.waiting = [row for row, reason in left_out if reason == _SEND_LATER or row.key in unsent]
+    missing.waiting += [missing.renamed[row.message_id] for row in unsent.values() if row.message_id in missing.renamed]
 
 
 def _still_to_send(routes: Collection[Route], events: KeptMessages) -> dict[str, OutboxRow]:
