@@ -30,7 +30,7 @@ from claim_check_cdk.consumers.consumer_checks import check_attempts, check_batc
 from claim_check_cdk.consumers.event_source_options import check_event_source_options
 from claim_check_cdk.consumers.queue_consumer import FunctionSize, connect_queue, default_receive_count, size_function
 from claim_check_cdk.consumers.retry_for import RetryNeeds
-from claim_check_cdk.functions.claim_check_function import check_environment
+from claim_check_cdk.functions.function_options import check_environment
 from claim_check_cdk.parts import PipelineQueue
 from claim_check_cdk.queues.message_queue import FifoOptions, MessageQueue
 from claim_check_cdk.queues.retained_for_queues import retention_of

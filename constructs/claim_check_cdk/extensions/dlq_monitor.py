@@ -164,63 +164,33 @@ class DlqMonitor(Construct):
         """
         super().__init__(scope, construct_id)
         dlq = queue.dead_letter_queue
-        interval = HOUR if every is None else int(every.to_seconds())
-        retention = queue.retention_plan().dlq
-        margin = retention // _DEFAULT_MARGIN_DIVISOR
-        if archive is not None and archive.margin is not None:
-            margin = int(archive.margin.to_seconds())
+        times = _MonitorTimes.of(queue, every, archive)
         mistakes = Mistakes(describe(self))
-        mistakes.require_range("every", interval, low=HOUR / 4, high=DAY / 2, unit="s", fix="leave it out")
+        mistakes.require_range("every", times.interval, low=HOUR / 4, high=DAY / 2, unit="s", fix="leave it out")
         if dlq is None:
-            mistakes.require(archive is None, "archive", "given", "needs a dead-letter queue", "leave it out")
-            mistakes.require(
-                inbox is not None,
-                "inbox",
-                None,
-                "is required, because the queue has no DLQ to sample",
-                "pass the inbox",
-            )
+            _check_without_dlq(mistakes, inbox, archive)
         elif archive is not None:
-            mistakes.require(
-                _RUNS_IN_MARGIN * interval <= margin < retention,
-                "archive.margin",
-                format_seconds(margin),
-                f"must be long enough for {_RUNS_IN_MARGIN} runs, one every {format_seconds(interval)}, and shorter "
-                f"than the DLQ's retention of {format_seconds(retention)}",
-                "leave it out, lengthen the DLQ's retention, or run more often",
-            )
+            _check_margin(mistakes, times)
         mistakes.raise_all()
         if dlq is not None:
             consume_alone(self, dlq, fix="use one DlqMonitor per DLQ, and give each queue its own DLQ")
         warn_of_other_consumer(self, queue, consumer_name)
+
         self.service = monitored_service(self, queue.queue, consumer_name)
         self._key = encryption_key
         self.archive_bucket: s3.IBucket | None = None
         self.archive_after: Duration | None = None
         if archive is not None and dlq is not None:
-            self.archive_after = Duration.seconds(retention - margin)
+            self.archive_after = Duration.seconds(times.retention - times.margin)
             self.archive_bucket = self._make_archive(archive, queue, dlq)
-        stuck_seconds = DEFAULT_STUCK_SECONDS if stuck_after is None else int(stuck_after.to_seconds())
         sampler = ScheduledFunction(
             self._sampler_scope(),
             handler=DEAD_LETTERS_HANDLER,
             store=store_of(inbox.table) if inbox else None,
             handler_package=handler_package,
-            environment=DeadLetterSettings.to_environment(
-                consumer=consumer_name,
-                service=self.service,
-                dlq_url=dlq.queue_url if dlq else None,
-                inbox_table=inbox.table.table_name if inbox else None,
-                inbox_ttl_seconds=inbox.ttl_text if inbox else None,
-                stuck_after_seconds=stuck_seconds,
-                archive_bucket=self.archive_bucket.bucket_name if self.archive_bucket else None,
-                archive_after_seconds=retention - margin if self.archive_bucket else None,
-                archive_keep_seconds=int(_keep(archive).to_seconds()) if archive else None,
-                queue_retention_seconds=queue.retention_plan().source if dlq else None,
-                dlq_retention_seconds=retention if dlq else None,
-            ),
-            every=Duration.seconds(interval),
-            retry_for=Duration.seconds(interval),
+            environment=self._sampler_environment(consumer_name, queue, inbox, archive, stuck_after),
+            every=Duration.seconds(times.interval),
+            retry_for=Duration.seconds(times.interval),
             description=f"Samples the dead letters of {known(consumer_name) or 'a consumer'}.",
             timeout=Duration.minutes(15),
             memory_size_mib=_MEMORY_MIB,
@@ -234,27 +204,8 @@ class DlqMonitor(Construct):
         self.undelivered: sqs.Queue = sampler.undelivered
         _grant(sampler.construct, dlq, inbox, delete=archive is not None)
         if self.archive_bucket is not None:
-            grant_objects(
-                sampler.construct,
-                self.archive_bucket,
-                [_ARCHIVED],
-                ["s3:GetObject", "s3:PutObject"],
-                reason=_REASON,
-                key_actions=["kms:Decrypt", "kms:GenerateDataKey"],
-                listing=True,
-            )
-            grant_read_encryption(sampler.construct, self.archive_bucket)
-
-        alarms = AlarmSet(Construct(self, "Alarms"), service=self.service, topic=alarm_topic)
-        alarms.add(FUNCTION_ALARMS, function_metrics(self.function), prefix="DeadLetter")
-        alarms.add(UNDELIVERED_ALARMS, queue_metrics(self.undelivered))
-        period = max(HOUR, math.ceil(interval / HOUR) * HOUR)
-        if inbox is not None:
-            alarms.add(_inbox_alarms(period, queue.retention_plan(), has_dlq=dlq is not None))
-        if archive is not None and dlq is not None:
-            alarms.add(_archive_alarms(period, retention, margin))
-            alarms.add(_running_alarm(period, retention), queue_metrics(dlq))
-        self.alarms: Mapping[str, cloudwatch.Alarm] = alarms.alarms
+            _grant_archiving(sampler.construct, self.archive_bucket)
+        self.alarms: Mapping[str, cloudwatch.Alarm] = self._make_alarms(queue, inbox, times, alarm_topic)
 
     def grant_operator(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant the permissions that ``claim-check dlq`` needs to list, read, and delete archived messages.
@@ -284,6 +235,44 @@ class DlqMonitor(Construct):
         This construct's ID is part of the logical IDs of those resources.
         """
         return Construct(self, "Sampler")
+
+    def _sampler_environment(
+        self,
+        consumer_name: str,
+        queue: PipelineQueue,
+        inbox: PipelineInbox | None,
+        archive: ArchiveOptions | None,
+        stuck_after: Duration | None,
+    ) -> dict[str, str]:
+        dlq = queue.dead_letter_queue
+        return DeadLetterSettings.to_environment(
+            consumer=consumer_name,
+            service=self.service,
+            dlq_url=dlq.queue_url if dlq else None,
+            inbox_table=inbox.table.table_name if inbox else None,
+            inbox_ttl_seconds=inbox.ttl_text if inbox else None,
+            stuck_after_seconds=DEFAULT_STUCK_SECONDS if stuck_after is None else int(stuck_after.to_seconds()),
+            archive_bucket=self.archive_bucket.bucket_name if self.archive_bucket else None,
+            archive_after_seconds=int(self.archive_after.to_seconds()) if self.archive_after else None,
+            archive_keep_seconds=int(_keep(archive).to_seconds()) if archive else None,
+            queue_retention_seconds=queue.retention_plan().source if dlq else None,
+            dlq_retention_seconds=queue.retention_plan().dlq if dlq else None,
+        )
+
+    def _make_alarms(
+        self, queue: PipelineQueue, inbox: PipelineInbox | None, times: _MonitorTimes, topic: sns.ITopic | None
+    ) -> Mapping[str, cloudwatch.Alarm]:
+        dlq = queue.dead_letter_queue
+        alarms = AlarmSet(Construct(self, "Alarms"), service=self.service, topic=topic)
+        alarms.add(FUNCTION_ALARMS, function_metrics(self.function), prefix="DeadLetter")
+        alarms.add(UNDELIVERED_ALARMS, queue_metrics(self.undelivered))
+        period = max(HOUR, math.ceil(times.interval / HOUR) * HOUR)
+        if inbox is not None:
+            alarms.add(_inbox_alarms(period, queue.retention_plan(), has_dlq=dlq is not None))
+        if self.archive_bucket is not None and dlq is not None:
+            alarms.add(_archive_alarms(period, times.retention, times.margin))
+            alarms.add(_running_alarm(period, times.retention), queue_metrics(dlq))
+        return alarms.alarms
 
     # --- Archive ----------------------------------------------------------------------------------------------------
 
@@ -316,6 +305,42 @@ class DlqMonitor(Construct):
         return bucket
 
 
+@dataclass(frozen=True, slots=True)
+class _MonitorTimes:
+    """The time between runs, the DLQ's retention, and the archive's margin, in seconds."""
+
+    interval: int
+    retention: int
+    margin: int
+
+    @classmethod
+    def of(cls, queue: PipelineQueue, every: Duration | None, archive: ArchiveOptions | None) -> _MonitorTimes:
+        interval = HOUR if every is None else int(every.to_seconds())
+        retention = queue.retention_plan().dlq
+        margin = retention // _DEFAULT_MARGIN_DIVISOR
+        if archive is not None and archive.margin is not None:
+            margin = int(archive.margin.to_seconds())
+        return cls(interval, retention, margin)
+
+
+def _check_without_dlq(mistakes: Mistakes, inbox: PipelineInbox | None, archive: ArchiveOptions | None) -> None:
+    mistakes.require(archive is None, "archive", "given", "needs a dead-letter queue", "leave it out")
+    mistakes.require(
+        inbox is not None, "inbox", None, "is required, because the queue has no DLQ to sample", "pass the inbox"
+    )
+
+
+def _check_margin(mistakes: Mistakes, times: _MonitorTimes) -> None:
+    mistakes.require(
+        _RUNS_IN_MARGIN * times.interval <= times.margin < times.retention,
+        "archive.margin",
+        format_seconds(times.margin),
+        f"must be long enough for {_RUNS_IN_MARGIN} runs, one every {format_seconds(times.interval)}, and shorter "
+        f"than the DLQ's retention of {format_seconds(times.retention)}",
+        "leave it out, lengthen the DLQ's retention, or run more often",
+    )
+
+
 def _keep(archive: ArchiveOptions) -> Duration:
     return archive.keep or Duration.days(30)
 
@@ -332,6 +357,19 @@ def _grant(grantee: iam.IGrantable, dlq: sqs.IQueue | None, inbox: PipelineInbox
             grant_key(grantee, dlq.encryption_master_key, "kms:Decrypt")
     if inbox is not None:
         grant_actions(grantee, inbox.table, "Query", index=OPEN_INDEX)
+
+
+def _grant_archiving(grantee: iam.IGrantable, bucket: s3.IBucket) -> None:
+    grant_objects(
+        grantee,
+        bucket,
+        [_ARCHIVED],
+        ["s3:GetObject", "s3:PutObject"],
+        reason=_REASON,
+        key_actions=["kms:Decrypt", "kms:GenerateDataKey"],
+        listing=True,
+    )
+    grant_read_encryption(grantee, bucket)
 
 
 # --- Alarms ---------------------------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -157,14 +157,9 @@ class UploadApi(Construct):
             InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id)
-        unconfirmed = known_seconds(getattr(pipeline.bucket, "unconfirmed_expiration", None))
-        grant_seconds = UPLOAD_GRANT_SECONDS if grant_expiry is None else known_seconds(grant_expiry)
-        longest_seconds = known_seconds(longest_upload or Duration.hours(6))
-        latest = None if unconfirmed is None else unconfirmed - UPLOAD_CONFIRM_MARGIN_SECONDS
-        confirm_seconds = latest if confirm_within is None else known_seconds(confirm_within)
-
+        times = _UploadTimes.of(pipeline, grant_expiry, longest_upload, confirm_within)
         mistakes = Mistakes(describe(self))
-        _check_times(mistakes, grant_seconds, longest_seconds, confirm_seconds, latest)
+        _check_times(mistakes, times)
         _check_callers(mistakes, authorizer, tenant_claim, event_types)
         _check_origins(mistakes, allowed_origins)
         mistakes.require_range(
@@ -177,15 +172,12 @@ class UploadApi(Construct):
         mistakes.raise_all()
 
         self.service = f"{pipeline.service}-uploads"
-        self.confirm_within = Duration.seconds(confirm_seconds or 0)
-        until_published = (grant_seconds or 0) + (longest_seconds or 0) + (confirm_seconds or 0)
+        self.confirm_within = Duration.seconds(times.confirm or 0)
         if topic is None:
-            self._retain_uploads(pipeline, until_published)
+            self._retain_uploads(pipeline, times.until_published)
         else:
-            add_staging(topic, until_published)
-        quotas = None if tenant_quota is None else pipeline.inbox.table
-        if isinstance(quotas, PostgresStore):
-            quotas = make_table(self, partition_key=PARTITION_KEY, ttl_attribute=TTL, encryption_key=None)
+            add_staging(topic, times.until_published)
+        quotas = None if tenant_quota is None else self._table_for_quotas(pipeline)
         self.uploads = ClaimCheckFunction(
             self,
             "Uploads",
@@ -195,8 +187,8 @@ class UploadApi(Construct):
                 **pipeline.producer_environment(topic=topic),
                 **UploadSettings.to_environment(
                     service=self.service,
-                    upload_grant_seconds=grant_seconds,
-                    upload_confirm_seconds=confirm_seconds,
+                    upload_grant_seconds=times.grant,
+                    upload_confirm_seconds=times.confirm,
                     upload_tenant_claim=None if tenant_claim == "*" else tenant_claim,
                     upload_event_types=sorted(event_types) if event_types else None,
                     upload_quota=tenant_quota,
@@ -210,42 +202,12 @@ class UploadApi(Construct):
         self.uploads.acknowledge_no_dead_letter_queue("An HTTP API invokes it synchronously, and its client repeats.")
         self.function: lambda_.Function = self.uploads.function
         warn_of_rejected_types(self, topic or pipeline.queue.queue, event_types or ())
-        pipeline.bucket.grant_upload(self.uploads)
-        if topic is None:
-            pipeline.queue.grant_publish(self.uploads)
-            warn_if_topic_is_bypassed(pipeline, self)
-        else:
-            grant_publish(topic, self.uploads)
+        self._grant_publishing(pipeline, topic)
         if quotas is not None:
             self._grant_quota(quotas)
 
-        # Log groups under /aws/vendedlogs/ share one statement in the account's log delivery policy, whose size is
-        # limited. The name ends with the stack's ID, so that it can't collide with a log group that a deleted stack
-        # left behind.
-        stack_id = Fn.select(2, Fn.split("/", Aws.STACK_ID))
-        name_prefix = f"/aws/vendedlogs/{Names.unique_resource_name(self, separator='-')}-"
-        keeps_name = compatibility.keeps_0_1(self)  # Changing the name would replace the log group.
-        if encryption_key is not None:
-            let_logs_encrypt(self, encryption_key, log_groups="*" if keeps_name else f"{name_prefix}*")
-        self.access_logs = logs.LogGroup(
-            self,
-            "AccessLogs",
-            log_group_name=None if keeps_name else f"{name_prefix}{stack_id}",
-            removal_policy=RemovalPolicy.RETAIN_ON_UPDATE_OR_DELETE,
-            retention=log_retention,
-            encryption_key=encryption_key,
-        )
-        self.api = apigatewayv2.HttpApi(
-            self,
-            "Api",
-            api_name=Names.unique_resource_name(self, max_length=128, separator="-"),
-            create_default_stage=False,
-            default_authorizer=authorizer or authorizers.HttpIamAuthorizer(),
-            cors_preflight=_cors(allowed_origins),
-        )
-        integration = integrations.HttpLambdaIntegration("Integration", self.function)
-        for path in PATHS:
-            self.api.add_routes(path=path, methods=[apigatewayv2.HttpMethod.POST], integration=integration)
+        self.access_logs = self._make_access_logs(encryption_key, log_retention)
+        self.api = self._make_http_api(authorizer, allowed_origins)
         self.stage = self._make_stage(rate_limit, burst_limit)
         self.url = self.api.api_endpoint
         self._add_bucket_cors(pipeline.bucket.bucket, allowed_origins)
@@ -270,6 +232,19 @@ class UploadApi(Construct):
         alarms.add({**FUNCTION_ALARMS, "FunctionErrors": _FUNCTION_ERRORS}, function_metrics(self.function))
         return alarms.alarms
 
+    def _grant_publishing(self, pipeline: ClaimCheckPipeline, topic: Topic | None) -> None:
+        pipeline.bucket.grant_upload(self.uploads)
+        if topic is None:
+            pipeline.queue.grant_publish(self.uploads)
+            warn_if_topic_is_bypassed(pipeline, self)
+        else:
+            grant_publish(topic, self.uploads)
+
+    def _table_for_quotas(self, pipeline: ClaimCheckPipeline) -> dynamodb.ITable:
+        if isinstance(pipeline.inbox.table, PostgresStore):
+            return make_table(self, partition_key=PARTITION_KEY, ttl_attribute=TTL, encryption_key=None)
+        return pipeline.inbox.table
+
     def _grant_quota(self, table: dynamodb.ITable) -> None:
         """Grant permission to update the quota counters, but no other rows in the table."""
         iam.Grant.add_to_principal(
@@ -287,6 +262,40 @@ class UploadApi(Construct):
         terms = replace(pipeline.retention_terms, before_send=Duration.seconds(before_send))
         pipeline.bucket.retain_for(pipeline.queue, terms=terms)
         pipeline.inbox.retain_for(pipeline.queue, terms=terms)
+
+    def _make_access_logs(self, encryption_key: kms.IKey | None, log_retention: logs.RetentionDays) -> logs.LogGroup:
+        # Log groups under /aws/vendedlogs/ share one statement in the account's log delivery policy, whose size is
+        # limited. The name ends with the stack's ID, so that it can't collide with a log group that a deleted stack
+        # left behind.
+        stack_id = Fn.select(2, Fn.split("/", Aws.STACK_ID))
+        name_prefix = f"/aws/vendedlogs/{Names.unique_resource_name(self, separator='-')}-"
+        keeps_name = compatibility.keeps_0_1(self)  # Changing the name would replace the log group.
+        if encryption_key is not None:
+            let_logs_encrypt(self, encryption_key, log_groups="*" if keeps_name else f"{name_prefix}*")
+        return logs.LogGroup(
+            self,
+            "AccessLogs",
+            log_group_name=None if keeps_name else f"{name_prefix}{stack_id}",
+            removal_policy=RemovalPolicy.RETAIN_ON_UPDATE_OR_DELETE,
+            retention=log_retention,
+            encryption_key=encryption_key,
+        )
+
+    def _make_http_api(
+        self, authorizer: apigatewayv2.IHttpRouteAuthorizer | None, allowed_origins: Sequence[str]
+    ) -> apigatewayv2.HttpApi:
+        api = apigatewayv2.HttpApi(
+            self,
+            "Api",
+            api_name=Names.unique_resource_name(self, max_length=128, separator="-"),
+            create_default_stage=False,
+            default_authorizer=authorizer or authorizers.HttpIamAuthorizer(),
+            cors_preflight=_cors(allowed_origins),
+        )
+        integration = integrations.HttpLambdaIntegration("Integration", self.function)
+        for path in PATHS:
+            api.add_routes(path=path, methods=[apigatewayv2.HttpMethod.POST], integration=integration)
+        return api
 
     def _make_stage(self, rate_limit: float, burst_limit: int) -> apigatewayv2.HttpStage:
         fields = {
@@ -332,6 +341,33 @@ class UploadApi(Construct):
         )
 
 
+@dataclass(frozen=True, slots=True)
+class _UploadTimes:
+    """The seconds that a client has for each step of an upload. None means that a time isn't known."""
+
+    grant: int | None
+    upload: int | None
+    confirm: int | None
+    max_confirm: int | None
+
+    @classmethod
+    def of(
+        cls, pipeline: ClaimCheckPipeline, grant: Duration | None, upload: Duration | None, confirm: Duration | None
+    ) -> _UploadTimes:
+        unconfirmed = known_seconds(getattr(pipeline.bucket, "unconfirmed_expiration", None))
+        max_confirm = None if unconfirmed is None else unconfirmed - UPLOAD_CONFIRM_MARGIN_SECONDS
+        return cls(
+            grant=UPLOAD_GRANT_SECONDS if grant is None else known_seconds(grant),
+            upload=known_seconds(upload or Duration.hours(6)),
+            confirm=max_confirm if confirm is None else known_seconds(confirm),
+            max_confirm=max_confirm,
+        )
+
+    @property
+    def until_published(self) -> int:
+        return (self.grant or 0) + (self.upload or 0) + (self.confirm or 0)
+
+
 def _cors(origins: Sequence[str]) -> apigatewayv2.CorsPreflightOptions | None:
     if not origins:
         return None
@@ -347,12 +383,11 @@ def _cors(origins: Sequence[str]) -> apigatewayv2.CorsPreflightOptions | None:
 # --- Validation -----------------------------------------------------------------------------------------------------
 
 
-def _check_times(
-    mistakes: Mistakes, grant: int | None, longest: int | None, confirm: int | None, latest: int | None
-) -> None:
+def _check_times(mistakes: Mistakes, times: _UploadTimes) -> None:
+    confirm = times.confirm
     mistakes.require_range(
         "grant_expiry",
-        grant,
+        times.grant,
         low=1,
         high=UPLOAD_GRANT_MAX_SECONDS,
         unit="s",
@@ -368,18 +403,18 @@ def _check_times(
     if confirm is None:
         return
     mistakes.require(
-        latest is None or confirm <= latest,
+        times.max_confirm is None or confirm <= times.max_confirm,
         "confirm_within",
         f"{confirm} s",
-        f"must be at most {latest} s, an hour less than the bucket's unconfirmed_expiration, because S3 deletes an "
-        "object some time after marking it as expired",
+        f"must be at most {times.max_confirm} s, an hour less than the bucket's unconfirmed_expiration, because S3 "
+        "deletes an object some time after marking it as expired",
         "leave it out, or raise unconfirmed_expiration",
     )
-    needed = (grant or 0) + (longest or 0)
+    needed = (times.grant or 0) + (times.upload or 0)
     mistakes.require(
         needed <= confirm,
         "longest_upload",
-        f"{longest} s",
+        f"{times.upload} s",
         f"must leave time to confirm: with grant_expiry it is {needed} s, more than confirm_within = {confirm} s",
         "shorten it, or raise confirm_within and the bucket's unconfirmed_expiration",
     )

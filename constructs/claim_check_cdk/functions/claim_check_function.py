@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
-import re
-import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, cast
@@ -19,23 +16,26 @@ from constructs import Construct
 
 from claim_check.function_names import module_and_function
 from claim_check.limits import LAMBDA_MAX_CODE_BYTES, LAMBDA_NEW_ACCOUNT_MEMORY_MIB, MIB
-from claim_check.settings import SETTING_PREFIX, OutboxSettings, ProducerSettings
 from claim_check_cdk.base import compatibility
 from claim_check_cdk.base.acknowledgements import ALL_RESOURCES, acknowledge, acknowledge_arn
 from claim_check_cdk.base.argument_types import as_path
 from claim_check_cdk.base.arguments import annotations_of, checks_arguments
-from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, Mistakes, describe, is_imported
 from claim_check_cdk.functions.deployable import SETTINGS_OF_ENTRY_POINTS, check_settings_at_synth
+from claim_check_cdk.functions.function_options import (
+    check_environment,
+    check_options,
+    default_options,
+    is_supported_python,  # noqa: F401 - copies of library_layer.py import it from here
+    with_environment,
+)
+from claim_check_cdk.functions.handler_code import HandlerCode
 from claim_check_cdk.packaging import likely_secrets, wheels
-from claim_check_cdk.packaging.bundling import Bundle, bundle, has_function, placeholder
-from claim_check_cdk.packaging.code_folders import how_to_find, importable_names, is_root, named
-from claim_check_cdk.packaging.lambda_runtime import BOTO3
-from claim_check_cdk.packaging.requirements import requirements_of
+from claim_check_cdk.packaging.bundling import Bundle, bundle, placeholder
 from claim_check_cdk.policies.policy_size import check_policies_at_synth
 from claim_check_cdk.policies.service_access import needs_resource_policy
 from claim_check_cdk.rules.findings import Finding, check_final_template
-from claim_check_cdk.rules.imports import check_imports, modules_loaded
+from claim_check_cdk.rules.imports import check_imports
 from claim_check_cdk.rules.services import SENDING_KEY_ACTIONS, check_log_group_key
 from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.stores.postgres_store import PostgresStore
@@ -80,8 +80,6 @@ _OWN_OPTIONS: Final[Mapping[str, Mapping[str, str]]] = {
 
 Each has the alternatives to suggest, keyed by the argument that the caller's construct needs for that alternative.
 """
-
-_PYTHON: Final = re.compile(r"python(3\.(?:1[1-9]|[2-9][0-9]))")
 
 
 @checks_arguments(tokens=("ephemeral_storage", "memory_size_mib", "timeout"))
@@ -153,36 +151,22 @@ class ClaimCheckFunction(Construct):
             BundlingError: The function's code or dependencies can't be packaged.
         """
         super().__init__(scope, construct_id)
-        mistakes = Mistakes(describe(self))
-        options: dict[str, Any] = {
-            "runtime": getattr(lambda_.Runtime, DEFAULT_RUNTIME),
-            "architecture": lambda_.Architecture.ARM_64,
-            "logging_format": lambda_.LoggingFormat.JSON,
-            **({"vpc": store.vpc} if store and store.vpc else {}),
-            **(function_options or {}),
-        }
+        options = {**default_options(store), **(function_options or {})}
         if options.get("tracing") in {lambda_.Tracing.DISABLED, lambda_.Tracing.PASS_THROUGH}:
             tracing = False
         if ":" in handler:
             handler = ".".join(module_and_function(handler))
-        handler_package = as_path(handler_package)
-        folder = handler_package and named(handler_package)
-        root = folder if folder and is_root(folder, modules_loaded(handler, environment or {})) else None
-        requirements = as_path(requirements_lock) or (requirements_of(root) if root else None)
-        _check(mistakes, handler, handler_package, requirements, options, as_root=root is not None)
-        if options.keys() & _OWN_OPTIONS.keys():
-            reject_own_options(mistakes, _configured_through(self), options)
-        mistakes.raise_all()
-        options["environment"] = {**(options.get("environment") or {}), **(environment or {})}
-        options["environment"] |= compatibility.variables(self)
-        options = _log_level_options(options) | options
+        code = HandlerCode.find(handler, as_path(handler_package), as_path(requirements_lock), environment or {})
+        self._check_code_and_options(code, options)
+
+        options = with_environment(options, {**(environment or {}), **compatibility.variables(self)})
         self.bundle: Bundle = build_asset(
             self,
             options["runtime"],
             options["architecture"],
-            packages=[folder] if folder and not root else [],
-            root=root,
-            requirements_lock=requirements,
+            packages=list(code.packages),
+            root=code.root,
+            requirements_lock=code.requirements,
             postgres=store is not None,
         )
         self.node.add_metadata(_SOURCES_METADATA, dict(self.bundle.sources))
@@ -204,16 +188,10 @@ class ClaimCheckFunction(Construct):
             dead_letter_queue=dead_letter_queue,
             **options,
         )
+
         check_settings_at_synth(self.function, SETTINGS_OF_ENTRY_POINTS.get(handler))
         check_policies_at_synth(self.role)
-        if cdk.Stack.of(self).bundling_required and (folder or requirements):
-            self._check_size(self.bundle.size(), "handler_package" if requirements is None else "requirements_lock")
-            self._warn_of_old_boto3()
-            for problem in self.bundle.warnings:
-                cdk.Annotations.of(self).add_warning_v2("claim-check:dependencies", problem)
-            if warning := likely_secrets.warning_about(self.bundle.own_files):
-                cdk.Annotations.of(self).add_warning_v2("claim-check:likely-secret", warning)
-            self._check_imports_at_synth(handler, requirements)
+        self._check_asset(code)
         self._warn_of_memory(memory_size_mib)
         if store:
             store.check_network(self._cfn_function)
@@ -246,6 +224,27 @@ class ClaimCheckFunction(Construct):
         function = self.function.node.default_child
         assert isinstance(function, lambda_.CfnFunction)  # noqa: S101 - narrows jsii's type
         return function
+
+    def _check_code_and_options(self, code: HandlerCode, options: Mapping[str, Any]) -> None:
+        mistakes = Mistakes(describe(self))
+        check_environment(mistakes, "function_options", options.get("environment") or {})
+        code.check(mistakes)
+        check_options(mistakes, options)
+        if options.keys() & _OWN_OPTIONS.keys():
+            reject_own_options(mistakes, _configured_through(self), options)
+        mistakes.raise_all()
+
+    def _check_asset(self, code: HandlerCode) -> None:
+        has_only_library = code.folder is None and code.requirements is None
+        if has_only_library or not cdk.Stack.of(self).bundling_required:
+            return
+        self._check_size(self.bundle.size(), "handler_package" if code.requirements is None else "requirements_lock")
+        self._warn_of_old_boto3()
+        for problem in self.bundle.warnings:
+            cdk.Annotations.of(self).add_warning_v2("claim-check:dependencies", problem)
+        if warning := likely_secrets.warning_about(self.bundle.own_files):
+            cdk.Annotations.of(self).add_warning_v2("claim-check:likely-secret", warning)
+        self._check_imports_at_synth(code.handler, code.requirements)
 
     def _check_imports_at_synth(self, handler: str, requirements: Path | None) -> None:
         asset = cast("lambda_.CfnFunction.CodeProperty", self._cfn_function.code)
@@ -356,11 +355,6 @@ def build_asset(
     return asset
 
 
-def is_supported_python(runtime: lambda_.Runtime) -> bool:
-    """Return whether the library supports a Lambda runtime."""
-    return _PYTHON.fullmatch(runtime.name) is not None
-
-
 def _is_local(scope: Construct) -> bool:
     return str(scope.node.try_get_context(LOCAL_CONTEXT)).lower() == "true"
 
@@ -371,29 +365,7 @@ def _allow(actions: list[str], resource: str, *, conditions: Mapping[str, Any] |
     )
 
 
-# --- Validation -----------------------------------------------------------------------------------------------------
-
-
-def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[str, str]) -> None:
-    """Record a mistake for each environment variable that is reserved for the library."""
-    if all(ProducerSettings.variable(field) in environment for field in ("bucket", "queue_url")):
-        mistakes.add(
-            argument,
-            "the variables of a pipeline's producer_environment()",
-            "cannot be set here, because the function's own settings have the same names",
-            "to publish to another pipeline, create Outbox(…, destinations={name: pipeline}), pass "
-            "outbox.stage_environment() instead, call outbox.grant_stage(function), and call outbox.stage(event, tx) "
-            "in the handler",
-        )
-        return
-    for name in environment:
-        mistakes.require(
-            not name.startswith(SETTING_PREFIX) or name.startswith(OutboxSettings.prefix),
-            argument,
-            repr(name),
-            f"must not begin with {SETTING_PREFIX}, which is reserved for the library and Outbox.stage_environment()",
-            "rename it, or use the corresponding argument of this construct",
-        )
+# --- Options that the construct sets itself --------------------------------------------------------------------------
 
 
 def reject_own_options(mistakes: Mistakes, construct: type[Construct], options: Mapping[str, Any]) -> None:
@@ -425,88 +397,3 @@ def _configured_through(function: ClaimCheckFunction) -> type[Construct]:
             if is_ours and issubclass(kind, Construct) and "function_options" in annotations_of(kind.__init__):
                 return kind
     return ClaimCheckFunction
-
-
-def _check(
-    mistakes: Mistakes,
-    handler: str,
-    folder: Path | None,
-    lock: Path | None,
-    options: Mapping[str, Any],
-    *,
-    as_root: bool,
-) -> None:
-    check_environment(mistakes, "function_options", options.get("environment") or {})
-    mistakes.require(
-        has_function(*module_and_function(handler), folder, lock),
-        "handler",
-        repr(handler),
-        "the function's asset has no such module or function",
-        how_to_find(handler, folder),
-    )
-    if folder is not None:
-        _check_folder(mistakes, folder, as_root=as_root)
-    mistakes.require(lock is None or lock.is_file(), "requirements_lock", lock, "must be a file", "correct the path")
-    _check_options(mistakes, options)
-
-
-def _check_folder(mistakes: Mistakes, folder: Path, *, as_root: bool) -> None:
-    if not folder.is_dir():
-        mistakes.add(
-            "handler_package", folder, f"is not a folder (the current directory is {Path.cwd()})", "correct the path"
-        )
-        return
-    has_own_boto3 = as_root and any(folder.glob("*.dist-info"))
-    reserved = sys.stdlib_module_names if has_own_boto3 else sys.stdlib_module_names | BOTO3
-    for name in sorted(reserved & (importable_names(folder) if as_root else {named(folder).name})):
-        mistakes.add(
-            "handler_package",
-            folder / name if as_root else folder,
-            "has the same name as a Python or boto3 module, and would shadow it",
-            "rename it",
-        )
-
-
-def _check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
-    known_options = inspect.signature(lambda_.Function.__init__).parameters
-    for name in options:
-        if name not in known_options:
-            mistakes.add(
-                "function_options", repr(name), "is not an argument of aws_lambda.Function", "correct its name"
-            )
-    mistakes.require(
-        isinstance(options["architecture"], lambda_.Architecture),
-        "architecture",
-        repr(options["architecture"]),
-        "must be a lambda_.Architecture",
-        "use lambda_.Architecture.ARM_64 or X86_64",
-    )
-    log_group = options.get("log_group")
-    mistakes.require(
-        log_group is None or hasattr(log_group, "log_group_arn"),
-        "log_group",
-        repr(log_group),
-        "must be a logs.ILogGroup",
-        "pass a logs.LogGroup, or import one with logs.LogGroup.from_log_group_name()",
-    )
-    runtime = options["runtime"]
-    is_runtime = isinstance(runtime, lambda_.Runtime)
-    mistakes.require(
-        is_runtime and is_supported_python(runtime),
-        "runtime",
-        runtime.name if is_runtime else repr(runtime),
-        "the runtime library needs Python 3.11 or newer",
-        f"use lambda_.Runtime.{DEFAULT_RUNTIME}",
-    )
-
-
-def _log_level_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options that lower Lambda's log level if Powertools logs at DEBUG.
-
-    With JSON logs, Lambda drops lines below its own application log level, which is INFO by default.
-    """
-    wants_debug = str(options["environment"].get("POWERTOOLS_LOG_LEVEL")).upper() == "DEBUG"
-    is_json = options["logging_format"] == lambda_.LoggingFormat.JSON
-    if wants_debug and is_json and "application_log_level" not in options:
-        return {"application_log_level_v2": lambda_.ApplicationLogLevel.DEBUG}
-    return {}

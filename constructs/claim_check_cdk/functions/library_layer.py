@@ -6,7 +6,8 @@ from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
 from claim_check_cdk.base.validation import Mistakes
-from claim_check_cdk.functions.claim_check_function import build_asset, is_supported_python
+from claim_check_cdk.functions.claim_check_function import build_asset
+from claim_check_cdk.functions.function_options import is_supported_python
 
 
 def check_takes_layer(mistakes: Mistakes, function: lambda_.IFunction) -> None:

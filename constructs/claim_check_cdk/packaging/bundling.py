@@ -121,56 +121,37 @@ def bundle(
     """
     runtime = package_folder(RUNTIME_PACKAGE)
     assets = _assets_folder(build_dir)
-    places = {folder: folder.name for folder in (runtime, *packages)}
-    files = {
-        f"{place}/{path.relative_to(folder).as_posix()}": path
-        for folder, place in places.items()
-        for path in package_files(folder)
-    }
-    own_files: dict[str, Path] = {}
-    if root is not None:
-        left_out = {path.resolve() for path in (*excluded, assets, runtime)}
-        own_files = {path.relative_to(root).as_posix(): path for path in root_files(root, left_out)}
-        places[root] = ""
-    files |= own_files
-    sources = {name: path.read_bytes() for name, path in files.items()}
-    of_the_user = {name: path for name, path in files.items() if not path.is_relative_to(runtime)}
-    programs = sorted(name for name, path in of_the_user.items() if _is_program(path))
+    code = _Code(runtime, packages, root, excluded=[*excluded, assets])
 
     python = _find_python(python_version)
     local = local and (postgres or requirements_lock is not None)
     platform = [] if local else _uv_platform(python_version, machine)
-    ours = [Lock.read(runtime / "requirements.lock")]
-    ours += [Lock.read(runtime / "requirements-postgres.lock")] if postgres else []
+    ours = _library_locks(runtime, postgres=postgres)
     theirs = None
     if requirements_lock is not None:
-        code = [folder for folder in places if folder != runtime]
-        theirs = requirements.lock(requirements_lock, platform=platform, preferred=ours, code=code, kept=assets)
+        folders = [folder for folder in code.places if folder != runtime]
+        theirs = requirements.lock(requirements_lock, platform=platform, preferred=ours, code=folders, kept=assets)
+
     wheels_for = platform or [sys.implementation.cache_tag, sysconfig.get_platform()]
     locks = [hashlib.sha256(lock.content).hexdigest() for lock in (*ours, theirs) if lock is not None]
-    digest = _digest([_FORMAT, python_version, python is not None, wheels_for, locks, programs, layer], sources)
+    target = [_FORMAT, python_version, python is not None, wheels_for, locks, code.programs, layer]
+    digest = _digest(target, code.contents)
     import_root = "python" if layer else ""
 
     def build(asset: Path) -> None:
         folder = asset / import_root
         wheels.install(ours, theirs, platform, folder, vendored=wheels.versions_in(root) if root else {})
-        own_code = {package.name: package for package in packages}
-        own_code |= {name: root for name in _top_level_modules(own_files) if root}
-        _refuse_collisions(folder, own_code, sources)
-        _write(sources, folder)
-        for name in programs:
-            (folder / name).chmod(0o755)
+        code.copy_to(folder)
         if python is not None:
             _compile(folder, python, layer=layer)
 
-    folders = {str(folder.resolve()): place for folder, place in places.items()}
     asset = _build_once(digest, assets, build)
     return Bundle(
         asset,
         digest,
         has_byte_code=python is not None,
-        sources=folders,
-        own_files=[*of_the_user.values()],
+        sources={str(folder.resolve()): place for folder, place in code.places.items()},
+        own_files=[*code.own_files.values()],
         warnings=_warnings_about(theirs, asset / import_root) if theirs else (),
     )
 
@@ -227,6 +208,38 @@ def has_function(module: str, name: str, handler_package: Path | None, requireme
 
 
 # --- Inputs ---------------------------------------------------------------------------------------------------------
+
+
+class _Code:
+    """The library's and the user's source files, keyed by their paths in the asset."""
+
+    def __init__(self, runtime: Path, packages: Sequence[Path], root: Path | None, excluded: Collection[Path]) -> None:
+        self.places = {folder: folder.name for folder in (runtime, *packages)}
+        self._own_modules = {package.name: package for package in packages}
+        files: dict[str, Path] = {}
+        for folder, place in self.places.items():
+            files |= {f"{place}/{path.relative_to(folder).as_posix()}": path for path in package_files(folder)}
+        if root is not None:
+            left_out = {path.resolve() for path in (*excluded, runtime)}
+            in_root = {path.relative_to(root).as_posix(): path for path in root_files(root, left_out)}
+            files |= in_root
+            self.places[root] = ""
+            self._own_modules |= dict.fromkeys(_top_level_modules(in_root), root)
+        self.contents = {name: path.read_bytes() for name, path in files.items()}
+        self.own_files = {name: path for name, path in files.items() if not path.is_relative_to(runtime)}
+        self.programs = sorted(name for name, path in self.own_files.items() if _is_program(path))
+
+    def copy_to(self, folder: Path) -> None:
+        """Add the files to a folder in which the dependencies are already installed."""
+        _refuse_collisions(folder, self._own_modules, self.contents)
+        _write(self.contents, folder)
+        for name in self.programs:
+            (folder / name).chmod(0o755)
+
+
+def _library_locks(runtime: Path, *, postgres: bool) -> list[Lock]:
+    names = ["requirements.lock", "requirements-postgres.lock"] if postgres else ["requirements.lock"]
+    return [Lock.read(runtime / name) for name in names]
 
 
 def _is_program(file: Path) -> bool:

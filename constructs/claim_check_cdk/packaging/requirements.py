@@ -92,13 +92,7 @@ def lock(file: Path, *, platform: Sequence[str], preferred: Sequence[Lock], code
         kept: The folder for generated lock files, which keep versions stable from one synthesis to the next, and for
             the wheels of workspace members.
     """
-    if file.name in other_tools.LOCKS and _lists_dependencies(file.with_name(_PYPROJECT)):
-        file = file.with_name(_PYPROJECT)
-    if file.name in _UNREADABLE or (file.name == _PYPROJECT and "project" not in _toml(file)):
-        raise BundlingError(
-            f"The dependencies in {file} cannot be read: uv needs a requirements file, uv.lock, or a pyproject.toml "
-            f"with a [project] table. {_EXPORT_FIX}"
-        )
+    file = _readable_by_uv(file)
     is_project = file.name in {_UV_LOCK, _PYPROJECT}
     if not is_project and _is_hash_locked(file):
         return Lock.read(file)
@@ -123,9 +117,7 @@ def lock(file: Path, *, platform: Sequence[str], preferred: Sequence[Lock], code
         built = {member_wheels.wheel_of(folder, kept): marker for folder, marker in members.items()}
         _write_lines(unfinished, [*lines, *(_line_for(wheel, marker) for wheel, marker in built.items())])
         unfinished.replace(generated)
-    packages = [line for line in lines if not line.startswith("--")]
-    packages += [f"{wheel.parent.name}{marker}" for wheel, marker in built.items()]
-    return Lock(generated, file, "\n".join(packages).encode(), base, tuple(warnings))
+    return Lock(generated, file, _content_for_digest(lines, built), base, tuple(warnings))
 
 
 def entries(content: bytes) -> list[str]:
@@ -163,6 +155,18 @@ def _toml(file: Path) -> dict[str, Any]:
         return tomllib.loads(_read(file).decode("utf-8-sig"))
     except ValueError as error:
         raise BundlingError(f"{file} is not valid TOML: {error}. Fix: correct it.") from error
+
+
+def _readable_by_uv(file: Path) -> Path:
+    """Return the file itself, or the ``pyproject.toml`` next to a Poetry or PDM lock file."""
+    if file.name in other_tools.LOCKS and _lists_dependencies(file.with_name(_PYPROJECT)):
+        file = file.with_name(_PYPROJECT)
+    if file.name in _UNREADABLE or (file.name == _PYPROJECT and "project" not in _toml(file)):
+        raise BundlingError(
+            f"The dependencies in {file} cannot be read: uv needs a requirements file, uv.lock, or a pyproject.toml "
+            f"with a [project] table. {_EXPORT_FIX}"
+        )
+    return file
 
 
 def _lists_dependencies(file: Path) -> bool:
@@ -237,6 +241,12 @@ def _split_off_members(
         elif folder not in own:
             to_build[folder] = separator + marker
     return others, to_build
+
+
+def _content_for_digest(lines: Sequence[str], built: Mapping[Path, str]) -> bytes:
+    packages = [line for line in lines if not line.startswith("--")]
+    packages += [f"{wheel.parent.name}{marker}" for wheel, marker in built.items()]
+    return "\n".join(packages).encode()
 
 
 def _line_for(wheel: Path, marker: str) -> str:

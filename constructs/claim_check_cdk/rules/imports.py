@@ -12,7 +12,7 @@ from claim_check.function_names import module_and_function, names_a_function
 from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check_cdk.packaging.bundling import RUNTIME_PACKAGE, Bundle
 from claim_check_cdk.packaging.code_folders import child_with, importable_names, parent_with, portable_path, source_of
-from claim_check_cdk.packaging.import_scan import ImportScan
+from claim_check_cdk.packaging.import_scan import ImportScan, MissingImport
 from claim_check_cdk.packaging.lambda_runtime import NEWEST_KNOWN_MINOR, removed_in
 from claim_check_cdk.packaging.wheels import versions_in
 from claim_check_cdk.rules.findings import Finding, Severity
@@ -66,10 +66,7 @@ def check_imports(
         return
     modules = modules_loaded(entry_point, variables or {})
     folders = {Path(folder): place for folder, place in asset.sources.items() if place != RUNTIME_PACKAGE}
-    own = {module.partition(".")[0] for module in modules}
-    for folder, place in folders.items():
-        own |= {place} if place else {entry.name.removesuffix(".py") for entry in folder.iterdir()}
-    scan = ImportScan(asset.path, own=own, python_minor=int(minor))
+    scan = ImportScan(asset.path, own=_own_names(modules, folders), python_minor=int(minor))
     missing = [absent for module in modules for absent in scan.missing(module)]
 
     other_sources = {
@@ -86,26 +83,35 @@ def check_imports(
     limit = f"the function's asset has no such module, so every invocation would fail{unless}"
     for absent in missing:
         value = f"{absent.place or 'The function'} needs the module {absent.module}"
-        fix = _fix_in_code(absent.module, folders) or _fix_in_requirements(absent.module, requirements)
-        if absent.place is None:
-            fix = _fix_in_folder(absent.module, modules, folders) or f"check the name of the handler, or {fix}"
+        fix = _fix_for(absent, modules, folders, requirements)
         yield Finding(_RULE, function, value, limit, fix, severity=Severity.ERROR if doubt is None else Severity.INFO)
     for error in scan.syntax_errors:
         yield _syntax_error(function, error, minor=int(minor), may_be_unused=doubt is not None)
     if _lacks_libpq(asset.path):
-        yield Finding(
-            _RULE,
-            function,
-            "psycopg needs the library libpq",
-            f"neither Lambda nor the function's asset has it, so importing psycopg would fail{unless}",
-            "depend on psycopg[binary], which includes libpq",
-            severity=Severity.WARNING if doubt is None else Severity.INFO,
-        )
+        yield _missing_libpq(function, unless)
+
+
+def _own_names(modules: list[str], folders: Mapping[Path, str]) -> set[str]:
+    own = {module.partition(".")[0] for module in modules}
+    for folder, place in folders.items():
+        own |= {place} if place else {entry.name.removesuffix(".py") for entry in folder.iterdir()}
+    return own
 
 
 def _lacks_libpq(asset: Path) -> bool:
     packages = versions_in(asset)
     return "psycopg" in packages and "psycopg-binary" not in packages and not any(asset.rglob("libpq.so*"))
+
+
+def _missing_libpq(function: Resource, unless: str) -> Finding:
+    return Finding(
+        _RULE,
+        function,
+        "psycopg needs the library libpq",
+        f"neither Lambda nor the function's asset has it, so importing psycopg would fail{unless}",
+        "depend on psycopg[binary], which includes libpq",
+        severity=Severity.INFO if unless else Severity.WARNING,
+    )
 
 
 def _syntax_error(function: Resource, error: str, *, minor: int, may_be_unused: bool) -> Finding:
@@ -115,6 +121,13 @@ def _syntax_error(function: Resource, error: str, *, minor: int, may_be_unused: 
         limit += f" unless the syntax is valid in Python 3.{minor} but not in 3.{sys.version_info.minor}"
     severity = Severity.INFO if may_be_newer_syntax or may_be_unused else Severity.ERROR
     return Finding(_RULE, function, error, limit, "correct the syntax error", severity=severity)
+
+
+def _fix_for(absent: MissingImport, handlers: list[str], folders: Mapping[Path, str], requirements: Path | None) -> str:
+    fix = _fix_in_code(absent.module, folders) or _fix_in_requirements(absent.module, requirements)
+    if absent.place is None:
+        fix = _fix_in_folder(absent.module, handlers, folders) or f"check the name of the handler, or {fix}"
+    return fix
 
 
 def _fix_in_folder(absent: str, handlers: list[str], folders: Mapping[Path, str]) -> str | None:

@@ -1,0 +1,75 @@
+"""Finds and checks the code and dependencies that the user adds to a function's asset."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from claim_check.function_names import module_and_function
+from claim_check_cdk.base.validation import Mistakes
+from claim_check_cdk.packaging.bundling import has_function
+from claim_check_cdk.packaging.code_folders import how_to_find, importable_names, is_root, named
+from claim_check_cdk.packaging.lambda_runtime import BOTO3
+from claim_check_cdk.packaging.requirements import requirements_of
+from claim_check_cdk.rules.imports import modules_loaded
+
+
+@dataclass(frozen=True, slots=True)
+class HandlerCode:
+    """A function's entry point, and the files that it needs.
+
+    Attributes:
+        folder: ``handler_package`` as the user wrote it.
+        root: That folder, if its contents go in the root of the asset.
+        packages: That folder, if it's copied as a Python package instead.
+    """
+
+    handler: str
+    folder: Path | None
+    requirements: Path | None
+    root: Path | None = None
+    packages: tuple[Path, ...] = ()
+
+    @classmethod
+    def find(cls, handler: str, folder: Path | None, lock: Path | None, environment: Mapping[str, str]) -> HandlerCode:
+        """Decide where the folder goes in the asset, and which file lists its dependencies."""
+        if folder is None:
+            return cls(handler, folder, lock)
+        source = named(folder)
+        if is_root(source, modules_loaded(handler, environment)):
+            return cls(handler, folder, lock or requirements_of(source), root=source)
+        return cls(handler, folder, lock, packages=(source,))
+
+    def check(self, mistakes: Mistakes) -> None:
+        """Record a mistake for anything that is missing, or that would shadow another module."""
+        lock = self.requirements
+        mistakes.require(
+            has_function(*module_and_function(self.handler), self.folder, lock),
+            "handler",
+            repr(self.handler),
+            "the function's asset has no such module or function",
+            how_to_find(self.handler, self.folder),
+        )
+        if self.folder is not None:
+            _check_folder(mistakes, self.folder, as_root=self.root is not None)
+        if lock is not None:
+            mistakes.require(lock.is_file(), "requirements_lock", lock, "must be a file", "correct the path")
+
+
+def _check_folder(mistakes: Mistakes, folder: Path, *, as_root: bool) -> None:
+    if not folder.is_dir():
+        mistakes.add(
+            "handler_package", folder, f"is not a folder (the current directory is {Path.cwd()})", "correct the path"
+        )
+        return
+    has_own_boto3 = as_root and any(folder.glob("*.dist-info"))
+    reserved = sys.stdlib_module_names if has_own_boto3 else sys.stdlib_module_names | BOTO3
+    for name in sorted(reserved & (importable_names(folder) if as_root else {named(folder).name})):
+        mistakes.add(
+            "handler_package",
+            folder / name if as_root else folder,
+            "has the same name as a Python or boto3 module, and would shadow it",
+            "rename it",
+        )
