@@ -26,6 +26,7 @@ MERMAID: Final = ROOT / ".build" / "docs-tools" / "node_modules" / "@mermaid-js"
 _LINK: Final = re.compile(r"(?<=\]\()(?P<path>[^)#\s:]+)(?=[)#])")
 _API: Final = re.compile(r"<!-- api: (?P<name>[\w.]+) -->\n.*?<!-- /api -->\n", re.DOTALL)
 _FENCE: Final = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
+_NOT_INDEXED: Final = "---\nsearch:\n  exclude: true\n---"
 
 
 def navigation() -> dict[str, list[Path]]:
@@ -98,9 +99,9 @@ def stage(page: Path) -> None:
 
 
 def listing(folder: Path) -> str:
-    """Return a Markdown page that shows each file in a folder."""
+    """Return a Markdown page that shows each file in a folder. It isn't indexed, or it would outrank the manual."""
     files = [path for path in sorted(folder.rglob("*")) if path.is_file() and "__pycache__" not in path.parts]
-    parts = [f"# {folder.relative_to(ROOT)}"]
+    parts = [_NOT_INDEXED, f"# {folder.relative_to(ROOT)}"]
     for path in files:
         language = {".py": "python", ".json": "json"}.get(path.suffix, "")
         parts.append(f"## {path.relative_to(folder)}\n\n```{language}\n{path.read_text(encoding='utf-8')}```")

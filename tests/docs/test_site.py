@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import pkgutil
 import re
 import runpy
@@ -68,6 +69,18 @@ def open_first_result(site: str, browser: Browser, query: str) -> None:
     browser.wait("document.activeElement !== document.body")
     browser.type(query)
     browser.wait("location.pathname !== '/index.html'", meanwhile=browser.press_enter)  # does nothing without results
+
+
+@pytest.mark.usefixtures("site")
+def test_the_search_index_has_every_page_and_no_source_files() -> None:
+    items = json.loads((SITE / "search.json").read_text(encoding="utf-8"))["items"]
+    indexed = {item["location"].partition("#")[0] for item in items}
+    assert indexed == {page.with_suffix(".html").as_posix().replace("README", "index") for page in PAGES}
+
+
+def test_the_first_result_for_an_argument_is_in_the_manual(site: str, browser: Browser) -> None:
+    open_first_result(site, browser, "retry_for")
+    assert browser.evaluate("location.pathname").startswith("/docs/")
 
 
 def test_the_search_finds_an_error_code(site: str, browser: Browser) -> None:
