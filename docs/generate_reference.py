@@ -252,6 +252,12 @@ def variables(*names: str) -> str:
     return table(("Variable", "Default", "Description"), rows)
 
 
+def field_names(name: str) -> str:
+    """Render the names of a settings class's fields."""
+    names = ", ".join(f"`{field.name}`" for field in dataclasses.fields(_settings_class(name)))
+    return f"Fields: {names}."
+
+
 def _settings_class(name: str) -> Any:
     """Look up a class in `claim_check.settings`, or any other class by its full name."""
     module, _, member = name.rpartition(".")
@@ -387,6 +393,7 @@ PARTS: Final[Mapping[str, Callable[..., str]]] = {
     "commands": commands,
     "codes": error_codes,
     "errors": error_classes,
+    "fields": field_names,
     "resources": resources,
     "retries": retries,
     "settings": variables,

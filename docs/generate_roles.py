@@ -1,4 +1,4 @@
-"""Writes the tables in `docs/reference/permissions.md`: each function's permissions, and the test case that needs each.
+"""Writes the tables of each function's permissions, for the manual and for the tests.
 
     python docs/generate_roles.py
 
@@ -19,9 +19,13 @@ from typing import Any, Final
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 PAGE: Final = ROOT / "docs" / "reference" / "permissions.md"
+TESTS_PAGE: Final = ROOT / "tests" / "integration" / "enforced_roles.md"
 APPS: Final = (ROOT / "app.py", ROOT / "tests" / "integration" / "apps" / "narrow" / "app.py")
 LEFT_OUT: Final = {"Evidence"}
 """Stacks that are skipped because other stacks have the same constructs."""
+
+EXAMPLE_KINDS: Final = {"orders"}
+"""Kinds of function that the manual leaves out, because no construct creates them."""
 
 MARKS: Final = re.compile(r"(?<=<!-- roles -->\n).*(?=<!-- /roles -->)", re.DOTALL)
 
@@ -347,14 +351,36 @@ def _condition(given: Template) -> str:
     return "; ".join(parts)
 
 
-# --- The page -------------------------------------------------------------------------------------------------------
+# --- The pages ------------------------------------------------------------------------------------------------------
+
+_HEADINGS: Final = ("Action", "Resource", "What it is", "Condition")
 
 
 def page(templates: Mapping[str, Template]) -> str:
-    """Return the page with its tables regenerated.
+    """Return the manual's page, with a table for the first function of each kind."""
+    tables = {}
+    seen = set(EXAMPLE_KINDS)
+    for label, role in _roles(templates).items():
+        if role[0].kind not in seen:
+            seen.add(role[0].kind)
+            tables[label] = _table(_HEADINGS, map(_row, role))
+    return _with_tables(PAGE, tables)
+
+
+def tests_page(templates: Mapping[str, Template]) -> str:
+    """Return the tests' page, with a table for every function, and the case that needs each permission."""
+    tables = {
+        label: _table((*_HEADINGS, "Needed for"), [(*_row(right), _need(right)) for right in role])
+        for label, role in _roles(templates).items()
+    }
+    return _with_tables(TESTS_PAGE, tables)
+
+
+def _roles(templates: Mapping[str, Template]) -> dict[str, list[Right]]:
+    """Return each function's permissions, except for those that all functions have.
 
     Args:
-        templates: The templates, keyed by stack name, in the page's order.
+        templates: The templates, keyed by stack name, in the pages' order.
 
     Raises:
         ValueError: No test case needs one of the permissions.
@@ -365,17 +391,26 @@ def page(templates: Mapping[str, Template]) -> str:
     )
     if idle:
         raise ValueError(f"No case needs: {'; '.join(idle)}. Fix: take them out of the constructs, or name a case.")
-    parts = []
-    for label in dict.fromkeys(right.label for right in every):
-        rows = [_row(right) for right in every if right.label == label and right.unseen not in OF_ALL]
-        parts += [f"### {label}", _table(("Action", "Resource", "What it is", "Condition", "Needed for"), rows)]
-    text = "\n\n".join(parts)
-    return MARKS.sub(lambda _: f"\n{text}\n\n", PAGE.read_text(encoding="utf-8"))
+    roles: dict[str, list[Right]] = {}
+    for right in every:
+        if right.unseen not in OF_ALL:
+            roles.setdefault(right.label, []).append(right)
+    return roles
+
+
+def _with_tables(path: Path, tables: Mapping[str, str]) -> str:
+    text = "".join(f"### {label}\n\n{table}\n\n" for label, table in tables.items())
+    return MARKS.sub(lambda _: f"\n{text}", path.read_text(encoding="utf-8"))
 
 
 def _row(right: Right) -> tuple[str, ...]:
-    need = f"[{right.unseen}](#what-the-emulator-cannot-show)" if right.unseen else f"*{right.case}*"
-    return f"`{right.action}`", f"`{right.resource}`", right.target, right.condition, need
+    return f"`{right.action}`", f"`{right.resource}`", right.target, right.condition
+
+
+def _need(right: Right) -> str:
+    if right.unseen:
+        return f"[{right.unseen}](../../docs/reference/permissions.md#what-the-emulator-cannot-show)"
+    return f"*{right.case}*"
 
 
 def _table(headings: Iterable[str], rows: Iterable[Iterable[str]]) -> str:
@@ -413,10 +448,12 @@ def templates_of(*assemblies: Path) -> dict[str, Template]:
 
 
 def main() -> None:
-    """Write the page."""
+    """Write both pages."""
     with tempfile.TemporaryDirectory() as folder:
         assemblies = [synthesize(app, Path(folder) / str(number)) for number, app in enumerate(APPS)]
-        PAGE.write_text(page(templates_of(*assemblies)), encoding="utf-8")
+        templates = templates_of(*assemblies)
+    PAGE.write_text(page(templates), encoding="utf-8")
+    TESTS_PAGE.write_text(tests_page(templates), encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -42,7 +42,7 @@ pytestmark = [
 ]
 
 ROOT: Final = Path(__file__).parents[2]
-PAGE: Final = ROOT / "docs" / "reference" / "permissions.md"
+PAGE: Final = Path(__file__).with_name("enforced_roles.md")
 FUNCTIONS: Final = re.findall(r"^### (\w+: \w+)$", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
 """All functions, as the page names them; another test holds the page to the templates."""
 
@@ -184,6 +184,7 @@ def test_dashboards_are_deployed_with_references_resolved(aws: EmbeddedAws) -> N
 def test_generated_roles_page_is_up_to_date(roles: ModuleType, templates: dict[str, Any]) -> None:
     """Fix: python docs/generate_roles.py."""
     assert roles.PAGE.read_text(encoding="utf-8") == roles.page(templates)
+    assert PAGE.read_text(encoding="utf-8") == roles.tests_page(templates)
 
 
 def test_roles_page_covers_every_use_case_and_function(roles: ModuleType, functions: dict[str, Function]) -> None:

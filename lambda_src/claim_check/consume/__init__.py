@@ -16,6 +16,15 @@ SQS redelivers the message or it's dead-lettered.
 then runs on the main thread. Without the setting, several messages share the process, each on a thread. Both modes run
 the same code, so a lone message also passes the parts that are marked "Threads" below, but never has to wait there.
 
+Terms::
+
+    permit                     A message's reservation of memory and disk space, as from a weighted semaphore
+    turn                       A lock with a time limit, which makes conflicting messages run one after another
+    congestion                 A period after frequent write conflicts, in which a process runs one handler at a time
+    refund                     Not counting a failed attempt toward ``max_attempts``, as the message wasn't at fault
+    excuse                     A callback that attributes a timeout to the library's own waiting, for a refund
+    download note              A record of an attempt's downloads, so that the next process deletes them after a crash
+
 The protocol::
 
     batch, outcomes            A batch, and the interface to whatever processes each message
