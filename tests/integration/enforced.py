@@ -260,7 +260,7 @@ def request(function: Function) -> dict[str, Any]:
 
 
 def publish(function: Function) -> None:
-    """See the cases in `docs/reference/permissions.md`, here and below."""
+    """See the cases in `enforced_roles.md`, here and below."""
     if invoke(function, request(function))["delivery"] != "claim":
         raise CaseFailed("the payload travelled inline")
 
@@ -506,4 +506,4 @@ CASES: Final[Mapping[str, Callable[[Function], None]]] = {
     "upload tagged by others": partial(upload, tagged=True),
     "upload without version, tagged by others": partial(upload, with_version=False, tagged=True),
 }
-"""The cases in `docs/reference/permissions.md`, by name."""
+"""The cases in `enforced_roles.md`, by name."""
