@@ -53,6 +53,7 @@ def _credential_sources() -> dict[str, str | None]:
     return {
         "profile": os.environ.get("AWS_DEFAULT_PROFILE") or os.environ.get("AWS_PROFILE") or "default",
         "access_key": os.environ.get("AWS_ACCESS_KEY_ID") or None,
+        "role": os.environ.get("AWS_ROLE_ARN"),
         "config_file": os.environ.get("AWS_CONFIG_FILE"),
         "credentials_file": os.environ.get("AWS_SHARED_CREDENTIALS_FILE"),
     }

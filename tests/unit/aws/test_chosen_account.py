@@ -165,6 +165,7 @@ def test_a_choice_for_boto3s_default_session_is_ignored_with_a_warning(aws, capl
     "name, value",
     [
         ("AWS_PROFILE", "other"),
+        ("AWS_ROLE_ARN", "arn:aws:iam::444455556666:role/Publisher"),
         ("AWS_DEFAULT_REGION", "eu-north-1"),
         ("AWS_REGION", "eu-north-1"),
         ("AWS_ACCESS_KEY_ID", "THIRD"),
