@@ -65,11 +65,11 @@ def terminable_pools() -> Iterator[None]:
     from multiprocessing.pool import Pool  # only a worker needs it
 
     before = vars(Pool)["Process"]
-    Pool.Process = staticmethod(_pool_process)  # type: ignore[assignment]
+    Pool.Process = staticmethod(_pool_process)  # type: ignore[assignment]  # Pool has no hook for this
     try:
         yield
     finally:
-        Pool.Process = before  # type: ignore[method-assign]
+        Pool.Process = before  # type: ignore[method-assign]  # restores the original
 
 
 def _pool_process(context: DefaultContext, *arguments: Any, **options: Any) -> BaseProcess:

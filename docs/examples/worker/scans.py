@@ -3,7 +3,7 @@
 import os
 import signal
 
-from protection import protected  # type: ignore[import-not-found]
+from protection import protected  # type: ignore[import-not-found]  # the file next to this one
 
 from claim_check import Message, Transaction
 from claim_check.aws.wiring import worker
