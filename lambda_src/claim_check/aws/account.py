@@ -22,7 +22,6 @@ from claim_check.aws.failures import code_of, kind_of
 if TYPE_CHECKING:
     from mypy_boto3_sts import STSClient
 
-_LOG: Final = logging.getLogger(__name__)
 
 _NOT_FOUND: Final = frozenset({"NoSuchBucket", "NonExistentQueue", "QueueDoesNotExist", "ResourceNotFoundException"})
 
@@ -57,7 +56,7 @@ def choose_region(session: botocore.session.Session) -> None:
         source = f"the profile {session.profile or 'default'}"
         if "AWS_DEFAULT_REGION" in os.environ:
             source = "AWS_DEFAULT_REGION"
-        _LOG.warning(
+        logging.getLogger(__name__).warning(
             "claim-check uses the Region %(ours)s from %(source)s, but the CDK and the AWS CLI use %(theirs)s from "
             "AWS_REGION. Fix: set AWS_DEFAULT_REGION=%(theirs)s, or unset AWS_REGION",
             {"ours": configured, "source": source, "theirs": preferred_by_cdk},

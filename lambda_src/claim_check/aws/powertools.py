@@ -26,18 +26,30 @@ class PowertoolsTelemetry:
         self._service = service
         self._also_as_0_1 = selects_0_1()
         self._logger = logger or _logger_of(service)
+        self._owns_logger = logger is None
+        self._stays_enabled = False
         self._values = PerProcess(dict[str, float])
         self._lock = PerProcess(threading.Lock)
 
     @property
     def _standard_logger(self) -> logging.Logger:
         """The standard library logger that `claim_check.Message.logger` writes to."""
+        self._enable_again()
         return logging.getLogger(self._logger.name)
+
+    def _keep_enabled(self) -> None:
+        """Keep logging after ``dictConfig`` or ``fileConfig``, which disable every logger that they don't list."""
+        self._stays_enabled = self._owns_logger
+
+    def _enable_again(self) -> None:
+        if self._stays_enabled:
+            logging.getLogger(self._logger.name).disabled = False
 
     def log(self, level: Level, event: str, **fields: str | float | None) -> None:
         """Write one log line. Fields that aren't on the allowlist are dropped."""
         if getattr(logging, level.upper()) < self._logger.log_level:
             return
+        self._enable_again()
         with output_lock.get():
             getattr(self._logger, level)(event, extra=rules.allowed(fields))
 

@@ -62,7 +62,6 @@ _EARLY_RANGES_FROM_BYTES: Final = 12 * MIB
 _EARLY_RANGES_MEMORY_MIB: Final = 1024
 """The size of a Lambda function that has enough CPU, over half a core, to gain from ranges for smaller objects."""
 
-_LOG: Final = logging.getLogger(__name__)
 _EXPIRY_DATE: Final = re.compile(r'expiry-date="([^"]+)"')
 _FIXES: Final = {
     "AccessDenied": (
@@ -556,7 +555,9 @@ def _put_error(error: ClientError | BotoCoreError) -> Exception:
     code = code_of(error)
     if kind == "exists":
         if code == str(HTTPStatus.NOT_MODIFIED.value):
-            _LOG.warning("the object store returned 304 for a conditional PUT, which is treated as 412")
+            logging.getLogger(__name__).warning(
+                "the object store returned 304 for a conditional PUT, which is treated as 412"
+            )
         return ObjectExists()
     if kind == "conflict":
         return WriteConflict()

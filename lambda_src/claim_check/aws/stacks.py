@@ -17,7 +17,6 @@ from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.settings import PRODUCER_OUTPUT, ProducerSettings
 from claim_check.states.settings import StateSettings
 
-_LOG: Final = logging.getLogger(__name__)
 _CONSUMER: Final = StateSettings.variable("consumer")
 _USE_VARIABLES: Final = "set the variables of the pipeline, and use from_environment()"
 
@@ -51,7 +50,7 @@ def _warn_of_ignored_account(clients: Clients, stack: str) -> None:
     cloudformation = clients.cloudformation
     with suppress(Exception):  # the check reads boto3's internals
         if clients._ignores_chosen_account(cloudformation.meta.region_name):  # noqa: SLF001 - not public API
-            _LOG.warning(
+            logging.getLogger(__name__).warning(
                 "claim-check may use the stack %s in the wrong account or Region, because it ignores "
                 "boto3.setup_default_session, and changes to AWS_PROFILE and similar variables after its first use. "
                 "Fix: pass boto3_session=boto3.Session(...) to from_stack, with the profile, Region, or keys you want",

@@ -69,6 +69,17 @@ def _runtime(settings: s.TelemetrySettings, name: str) -> Runtime:
     return Runtime(telemetry=PowertoolsTelemetry(service=settings.service or name))
 
 
+def _consumer_runtime(given: Runtime | None, settings: s.TelemetrySettings, name: str) -> Runtime:
+    """Return a runtime whose logs survive the application's logging configuration.
+
+    A consumer's failures show only in its logs. A publisher raises its errors, and shares its program's output.
+    """
+    runtime = given or _runtime(settings, name)
+    if keep_enabled := getattr(runtime.telemetry, "_keep_enabled", None):
+        keep_enabled()
+    return runtime
+
+
 def _client(clients: Clients, service: str, *, direct: bool, sends: bool = False, **options: Any) -> Any:
     """Return a client for an AWS service: a `DirectClient` if ``direct`` is set, or else a regular client.
 
@@ -286,7 +297,7 @@ def consumer(
     from claim_check.payloads.ranges import ReadAhead
 
     clients = clients or shared()
-    runtime = runtime or _runtime(settings, settings.consumer)
+    runtime = _consumer_runtime(runtime, settings, settings.consumer)
     read_ahead = ReadAhead(read_ahead_bytes(settings))
     queue = _queue(clients, settings.queue_url, direct=settings.direct_calls)
     own = S3ObjectStore(clients.s3, read_ahead=read_ahead)
@@ -374,7 +385,7 @@ def worker(
     from claim_check.worker.loop import Worker
 
     clients = clients or shared()
-    runtime = runtime or _runtime(settings, settings.consumer)
+    runtime = _consumer_runtime(runtime, settings, settings.consumer)
     if settings.retry_for_seconds:
         from claim_check.aws.queue_limits import check_retry_for
 
@@ -516,7 +527,7 @@ def ingester(
         ledger=DynamoDbLedger(clients.dynamodb, settings.ledger_table),
         objects=S3ObjectStore(clients.s3),
         queue=_queue(clients, settings.queue_url),
-        runtime=runtime or _runtime(settings, settings.name),
+        runtime=_consumer_runtime(runtime, settings, settings.name),
     )
 
 

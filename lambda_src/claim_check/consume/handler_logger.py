@@ -35,6 +35,7 @@ def logger_for(log: MessageLog | None) -> logging.LoggerAdapter[logging.Logger]:
 
 def _plain_logger() -> logging.Logger:
     logger = logging.getLogger("claim_check.handler")
+    logger.disabled = False  # `dictConfig` and `fileConfig` disable every logger that they don't list
     if logger.level == logging.NOTSET:
         logger.setLevel(logging.INFO)
     return logger

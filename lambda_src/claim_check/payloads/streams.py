@@ -51,7 +51,6 @@ _pinned: Final[dict[int, object]] = {}
 """Recent streams that don't support weak references. Keeping them alive stops Python from reusing their IDs."""
 _PINNING: Final = PerProcess(threading.Lock)
 
-_LOG: Final = logging.getLogger(__name__)
 _warned_with: Final[set[str]] = set()
 """The fixes that `warn_of_skipped_start` has already logged."""
 
@@ -99,7 +98,7 @@ def warn_of_skipped_start(skipped_bytes: int, *, fix: str) -> None:
     if fix in _warned_with:
         return
     _warned_with.add(fix)
-    _LOG.warning(
+    logging.getLogger(__name__).warning(
         "claim-check reads a file from its current position, so the first %s bytes are left out of a payload. Fix: "
         "unless you skipped them on purpose, %s. This warning isn't repeated for later payloads",
         skipped_bytes,

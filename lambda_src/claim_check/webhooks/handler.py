@@ -51,8 +51,6 @@ _DEFAULT_SCHEDULE_SECONDS: Final = DAY_SECONDS
 The delays add up to only 38 minutes, but a delivery can also wait for a paused endpoint without using any attempts.
 """
 
-_LOG: Final = logging.getLogger(__name__)
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Webhooks:
@@ -231,4 +229,4 @@ def _logging_failures() -> Iterator[None]:
     try:
         yield
     except Unavailable as error:
-        _LOG.warning("an endpoint's response was not recorded: %s", error)
+        logging.getLogger(__name__).warning("an endpoint's response was not recorded: %s", error)
