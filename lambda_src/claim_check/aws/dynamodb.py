@@ -17,7 +17,6 @@ from claim_check.aws.item_queues import ItemQueues
 from claim_check.dynamodb.items import MAX_DIGITS
 from claim_check.dynamodb.transaction import TableWrite
 from claim_check.errors import ClaimCheckError, CommitFailed, ReadRefused, Unavailable
-from claim_check.messages.values import shown_name
 from claim_check.runtime import PerProcess
 from claim_check.tables import plain
 
@@ -346,7 +345,8 @@ def transact(
     except (ClientError, BotoCoreError) as error:
         if isinstance(error, ClientError) and code_of(error) in _NOT_ALLOWED:
             raise CommitFailed(_not_allowed(error, writes[library_writes:])) from None
-        return _refusal(error, CommitFailed, detail=_key_mismatch(error, writes) or _empty_attributes(error, writes))
+        detail = _key_mismatch(error, writes) or _rejected_write(error, writes, library_writes)
+        return _refusal(error, CommitFailed, detail=detail)
     return None
 
 
@@ -375,21 +375,19 @@ def _key_schema(key: Mapping[str, Any]) -> str:
     return f"the partition key {partition} and {sort_key}"
 
 
-def _empty_attributes(error: ClientError | BotoCoreError, writes: Sequence[TableWrite]) -> str:
-    """Return a hint if a rejected write has None or empty values, which DynamoDB doesn't allow in index keys."""
+def _rejected_write(error: ClientError | BotoCoreError, writes: Sequence[TableWrite], library_writes: int) -> str:
+    """Return a hint that says which write DynamoDB rejected and why, or '' if no write was at fault."""
+    from claim_check.aws.rejected_writes import explain_rejection  # shortens the cold start
+
     if not isinstance(error, ClientError):
         return ""
     response: Any = error.response
-    codes = [reason.get("Code") for reason in response.get("CancellationReasons", [])]
-    suspects = [change for change, code in zip(writes, codes, strict=False) if code == "ValidationError"]
-    if code_of(error) == "ValidationException":
-        suspects = list(writes)
-    for change in suspects:
-        if empty := [name for name, value in (change.item or change.values).items() if value is None or value == ""]:
-            return (
-                f". Table {change.table} was given None or an empty string for {', '.join(map(shown_name, empty))}. "
-                "Fix: if that is the key of an index, leave the attribute out of the item"
-            )
+    if code_of(error) in _INVALID:  # DynamoDB doesn't say which write it means
+        suspects = writes[library_writes:] or writes
+        return f". {explain_rejection(response['Error'].get('Message') or '', suspects)}"
+    for change, reason in zip(writes, response.get("CancellationReasons", []), strict=False):
+        if str(reason.get("Code")) != "None":
+            return f". {explain_rejection(reason.get('Message') or '', [change])}"
     return ""
 
 
