@@ -21,6 +21,7 @@ from psycopg.rows import tuple_row
 
 from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
 from claim_check.runtime import PerProcess
+from claim_check.sql.traced_cursors import adapt_traced_cursors
 
 if TYPE_CHECKING:
     from _typeshed import DataclassInstance
@@ -113,6 +114,7 @@ class Database:
             connection = self._connect()
             # RDS Proxy and PgBouncer share connections only without prepared statements, and DISCARD ALL removes them.
             connection.prepare_threshold = None
+            adapt_traced_cursors(connection)
         try:
             _set_readable_formats(connection)  # a pooled connection's settings may have been reset
         except psycopg.Error:
@@ -275,6 +277,7 @@ class OwnDatabase(Database):
     def ask_without_pool(self, query: bytes) -> list[tuple[Any, ...]]:
         """Run a query on a new connection, and close it, so that a process that needs none doesn't keep one."""
         with closing(self._connect()) as connection:
+            adapt_traced_cursors(connection)
             return row_cursor(connection).execute(query, prepare=False).fetchall()
 
 
@@ -310,7 +313,10 @@ class _Utf8Loader(Loader):
 
 
 def row_cursor(connection: psycopg.Connection[Any]) -> psycopg.Cursor[tuple[Any, ...]]:
-    """Return a cursor that can decode the library's rows without changing an application's connection settings."""
+    """Return a cursor that can decode the library's rows without changing an application's connection settings.
+
+    On an application's connection, pass it strings, because OpenTelemetry's SQL commenter garbles bytes.
+    """
     if not (_has_other_date_style(connection) or _has_no_encoding(connection)):
         return connection.cursor(row_factory=tuple_row)
     cursor = psycopg.Cursor(connection, row_factory=tuple_row)

@@ -255,7 +255,7 @@ class PostgresOutbox:
         if isinstance(tx, Transaction):
             tx = tx.connection if tx.has_begun else None
         if tx is not None and (tx.info.transaction_status is TransactionStatus.INTRANS or tx.pgconn.pipeline_status):
-            return _by_key(row_cursor(tx).execute(_READ, [list(keys)]).fetchall())
+            return _by_key(row_cursor(tx).execute(_READ.decode(), [list(keys)]).fetchall())
         if not keys:
             return {}
         return _by_key(self._database.execute(_READ, [list(keys)], refused=ReadRefused))
@@ -424,7 +424,7 @@ class PostgresLeases:
 
 
 def _execute(connection: psycopg.Connection[Any], statement: str, values: Mapping[str, Any]) -> Rows:
-    return row_cursor(connection).execute(statement.encode(), values).fetchall()
+    return row_cursor(connection).execute(statement, values).fetchall()
 
 
 def _insertion(row: OutboxRow) -> tuple[str, dict[str, Any]]:
