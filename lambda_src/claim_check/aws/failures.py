@@ -67,6 +67,7 @@ _PASSING_CREDENTIAL_FAULTS: Final = {
 
 _WRONG_CREDENTIALS: Final = frozenset(
     {
+        "ExpiredTokenException",
         "InvalidAccessKeyId",
         "InvalidClientTokenId",
         "InvalidToken",

@@ -17,6 +17,8 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
+from botocore.exceptions import BotoCoreError, ClientError
+
 from claim_check import tables
 from claim_check.aws.dynamodb import (
     ConditionFailed,
@@ -30,6 +32,7 @@ from claim_check.aws.dynamodb import (
     transact,
     write,
 )
+from claim_check.aws.failures import credentials_fix
 from claim_check.aws.message_compression import with_compressed_message, with_plain_message
 from claim_check.consume.inbox import Guard, InboxRow, Refused, Taken, WriteRefused, taken
 from claim_check.consume.inbox.rows import DIGEST_MARK, POSITION_MARK
@@ -198,6 +201,8 @@ class DynamoDbInbox:
             item = get_item(self._client, self._table, {PARTITION_KEY: key}, attributes=STATE_ATTRIBUTES)
         except ReadRefused as error:
             fix = "check table and Region, and allow this role and tenant with pipeline.grant_read_state"
+            if isinstance(error.__context__, ClientError | BotoCoreError):
+                fix = credentials_fix(error.__context__) or fix
             raise ReadRefused(f"{error}. Fix: {fix}") from None
         return inbox_row(item) if item else None
 

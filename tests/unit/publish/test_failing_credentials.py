@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from claim_check import ClaimCheckError, InvalidSetting, PayloadStore, Producer, PublishError
+from claim_check import ClaimCheckError, EventStates, InvalidSetting, PayloadStore, Producer, PublishError
+from claim_check.errors import ReadRefused
 from claim_check.testing import InMemoryObjects
 from tests.support.publisher_shell import FILE, INLINE, PROFILES, VARIABLES, publisher_shell
 
@@ -38,11 +39,12 @@ def failing(request, aws, monkeypatch, tmp_path):
         monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test")
         monkeypatch.setenv("AWS_CREDENTIAL_EXPIRATION", "2020-01-01T00:00:00Z")
     producer, store = Producer.from_environment(VARIABLES), PayloadStore("payloads")
+    states = EventStates.from_environment(VARIABLES)
     issued.unlink()
     if request.param == "garbled process":
         issued.write_text("Sign in first")
     advice = "credentials have expired" if request.param == "expired" else NOT_RENEWED
-    return SimpleNamespace(producer=producer, store=store, advice=advice)
+    return SimpleNamespace(producer=producer, store=store, states=states, advice=advice)
 
 
 @pytest.mark.parametrize("event", [INLINE, FILE], ids=["inline", "file"])
@@ -62,6 +64,25 @@ def test_a_payload_store_explains_writes_and_reads(failing):
     claim = PayloadStore("payloads", objects=InMemoryObjects()).put(b"content")
     with pytest.raises(ClaimCheckError, match=failing.advice), failing.store.open(claim):
         pass
+
+
+def test_reading_a_state_raises_read_refused(failing):
+    with pytest.raises(ReadRefused, match=failing.advice):
+        failing.states.get("order-1", tenant_id="acme")
+
+
+@pytest.mark.parametrize(
+    "code, advice",
+    [
+        ("ExpiredTokenException", "check the AWS credentials"),
+        ("UnrecognizedClientException", "check the AWS credentials"),
+        ("AccessDeniedException", "grant_read_state"),
+    ],
+)
+def test_a_reader_of_states_is_told_whether_its_keys_or_its_permissions_are_wrong(aws, code, advice):
+    aws.respond = lambda _: (400, {}, json.dumps({"__type": code}).encode())
+    with pytest.raises(ReadRefused, match=advice):
+        EventStates.from_environment(VARIABLES).get("order-1", tenant_id="acme")
 
 
 @pytest.mark.usefixtures("failing")
