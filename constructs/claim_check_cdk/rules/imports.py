@@ -79,8 +79,7 @@ def check_imports(
         "its Python version includes it": int(minor) > NEWEST_KNOWN_MINOR,
     }
     doubt = next((reason for reason, applies in other_sources.items() if applies), None)
-    unless = "" if doubt is None else f" unless {doubt}"
-    limit = f"the function's asset has no such module, so every invocation would fail{unless}"
+    limit = f"the function's asset has no such module, so every invocation would fail{_unless(doubt)}"
     for absent in missing:
         value = f"{absent.place or 'The function'} needs the module {absent.module}"
         fix = _fix_for(absent, modules, folders, requirements)
@@ -88,7 +87,11 @@ def check_imports(
     for error in scan.syntax_errors:
         yield _syntax_error(function, error, minor=int(minor), may_be_unused=doubt is not None)
     if _lacks_libpq(asset.path):
-        yield _missing_libpq(function, unless)
+        yield _missing_libpq(function, doubt)
+
+
+def _unless(doubt: str | None) -> str:
+    return "" if doubt is None else f" unless {doubt}"
 
 
 def _own_names(modules: list[str], folders: Mapping[Path, str]) -> set[str]:
@@ -103,14 +106,14 @@ def _lacks_libpq(asset: Path) -> bool:
     return "psycopg" in packages and "psycopg-binary" not in packages and not any(asset.rglob("libpq.so*"))
 
 
-def _missing_libpq(function: Resource, unless: str) -> Finding:
+def _missing_libpq(function: Resource, doubt: str | None) -> Finding:
     return Finding(
         _RULE,
         function,
         "psycopg needs the library libpq",
-        f"neither Lambda nor the function's asset has it, so importing psycopg would fail{unless}",
+        f"neither Lambda nor the function's asset has it, so importing psycopg would fail{_unless(doubt)}",
         "depend on psycopg[binary], which includes libpq",
-        severity=Severity.INFO if unless else Severity.WARNING,
+        severity=Severity.WARNING if doubt is None else Severity.INFO,
     )
 
 
