@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
@@ -21,6 +22,9 @@ READ_AHEAD: Final = 10
 
 _GATHER_SECONDS: Final = 1.0
 """How long to search for a full batch. Among many rows that must wait, that search could take the whole sweep."""
+
+_TIMED_OUT_SECONDS: Final = WRITE_RETRY.budget - WRITE_RETRY.cap
+"""Retries that lasted this long ran out of time. Conflicts use up their attempts within two seconds."""
 
 _Answer = TypeVar("_Answer")
 
@@ -205,7 +209,7 @@ class ItemLeases:
         group's first unsent row is returned.
         """
         run = self.run
-        if not run.has_time():
+        if not run.has_time() or run.pauses.skip(row.destination):
             return None
         if row.group_key is None:
             now = run.runtime.now()
@@ -218,9 +222,11 @@ class ItemLeases:
 
     def _continue_group(self, name: str) -> OutboxRow | None:
         row = self._groups[name].next()
-        if row is None:
-            self._groups.pop(name).release()
-        return row
+        if row is not None and not self.run.pauses.skip(row.destination):
+            return row
+        self._groups[name].release()
+        del self._groups[name]
+        return None
 
     def _settle(self, row: OutboxRow) -> str | None:
         """Record the result of sending a row. Return the row's key if the result was recorded, or None if it wasn't."""
@@ -237,15 +243,23 @@ class ItemLeases:
 
     def _guarded(self, name: str, act: Callable[[], _Answer | None]) -> _Answer | None:
         """Run an action on a lease. If the table is unavailable, abandon only that lease."""
+        began = self.run.runtime.monotonic()
         try:
             return act()
         except Unavailable as error:
-            self._groups.pop(name, None)
-            self._failed.add(name)
             telemetry = self.run.runtime.telemetry
             telemetry.count(error.code)
             telemetry.log("warning", str(error), errorCode=error.code, call="outbox")
+            self._abandon(name, timed_out=self.run.runtime.monotonic() - began >= _TIMED_OUT_SECONDS)
             return None
+
+    def _abandon(self, name: str, *, timed_out: bool) -> None:
+        """Give up a lease. Try to release a group, unless that would mean waiting for another timeout."""
+        self._failed.add(name)
+        group = self._groups.pop(name, None)
+        if group is not None and not timed_out and self.run.has_time():
+            with suppress(Unavailable):  # the group then waits until its lease expires
+                group.release()
 
 
 def _name(row: OutboxRow) -> str:
@@ -269,12 +283,19 @@ class GroupLease:
 
     def next(self) -> OutboxRow | None:
         """Return the first unsent outbox row of this FIFO message group, or None if no row can be sent now."""
+        reread_for = None
         while self._ours and (self._pending or self._refilled()):
             key = f"{self._destination}#{self._pending[0]}"
             row = self._row(key)
             if row is None or row.state in {"SENT", "DISCARDED"}:
                 drop = partial(self._leases.store.drop_head, key, group=self.name, owner=self._leases.run.owner)
-                self._advance(ours=self._leases.retry(drop))
+                if self._leases.retry(drop):
+                    self._advance()
+                elif key == reread_for:
+                    return None
+                else:  # the lease may still be ours, because a read can miss a row that is just being committed
+                    reread_for = key
+                    self._read_again()
             elif row.state != "PENDING":
                 report_if_unknown(row, self._leases.run.runtime.telemetry)
                 return None
@@ -292,21 +313,23 @@ class GroupLease:
         """
         store = self._leases.store
         owner = self._leases.run.owner
-        if self._leases.run.leaves_group(row):
-            self._advance(ours=self._leases.retry(lambda: store.settle_head(row, group=self.name, owner=owner)))
-            return self._ours
-        self._ahead.pop(row.key, None)
-        return self._leases.retry(lambda: store.settle_row(row, owner=None))
+        if not self._leases.run.leaves_group(row):
+            self._ahead.pop(row.key, None)
+            return self._leases.retry(lambda: store.settle_row(row, owner=None))
+        if self._leases.retry(lambda: store.settle_head(row, group=self.name, owner=owner)):
+            self._advance()
+            return True
+        self.release()  # the lease is still ours if the row was erased
+        return False
 
     def release(self) -> None:
         """Release the lease, if this relay still holds it."""
         if self._ours:
             self._end(emptied=False)
+            self._ours = False
 
-    def _advance(self, *, ours: bool) -> None:
-        self._ours = ours
-        if ours:
-            self._ahead.pop(f"{self._destination}#{self._pending.pop(0)}", None)
+    def _advance(self) -> None:
+        self._ahead.pop(f"{self._destination}#{self._pending.pop(0)}", None)
 
     def _row(self, key: str) -> OutboxRow | None:
         if key not in self._ahead:
@@ -322,10 +345,14 @@ class GroupLease:
         if self._end(emptied=True):
             self._ours = False
             return False
+        self._read_again()
+        return bool(self._pending)
+
+    def _read_again(self) -> None:
         group = self._leases.lease_group(self.name)
         self._ours = group is not None
         self._pending = list(group.pending) if group else []
-        return bool(self._pending)
+        self._ahead = {}
 
     def _end(self, *, emptied: bool) -> bool:
         store = self._leases.store

@@ -5,7 +5,8 @@ relay has already sent. The duplicate has the same IDs and body, so SQS deduplic
 stalled relay can't record a result (see `outbox.leases`).
 
 Rows are sent in rounds. A round has at most one row from each FIFO group, and its results are recorded before the next
-round starts. So a round's requests can run in parallel without reordering a group.
+round starts. So a round's requests can run in parallel without reordering a group. Destinations take turns in a
+round, and one that times out is paused while the others have rows to send (see `outbox.pauses`).
 
 A failed DynamoDB stream record blocks its whole shard, so the relay reports a stream record as failed only if the table
 doesn't respond. When the queue rejects a message, the row is left for the *sweep*, a periodic relay run that sends
@@ -25,7 +26,8 @@ from claim_check.limits import LEASE_SLACK_SECONDS
 from claim_check.messages.delivery import MessageSender, SendResult, queue_name
 from claim_check.metrics import Metric
 from claim_check.outbox.explanations import describe, explanation_of
-from claim_check.outbox.rows import Leases, OutboxRow, OutboxStore, Run, own_destinations, retry_limit
+from claim_check.outbox.pauses import Pauses
+from claim_check.outbox.rows import BATCH, Leases, OutboxRow, OutboxStore, Run, own_destinations, retry_limit
 from claim_check.publish import batching as packing
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.retry import OUTBOX_BACKOFF
@@ -51,6 +53,9 @@ OUTAGE_SECONDS: Final = 15
 PARALLEL: Final = 16
 """The most concurrent requests to destinations or to DynamoDB."""
 
+_KEYS_WHEN_BEHIND: Final = BATCH // 2
+"""A stream that reports this many rows at once is behind. The rest of a full batch can be the items of new groups."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Relayed:
@@ -71,6 +76,11 @@ class Relayed:
 class _Call(NamedTuple):
     queue_url: str
     rows: Sequence[OutboxRow]
+
+
+class _Response(NamedTuple):
+    rows: Sequence[OutboxRow]
+    seconds: float
 
 
 class Relay:
@@ -95,6 +105,7 @@ class Relay:
         self._settings = settings
         self._telemetry = runtime.telemetry
         self._unread: list[Iterator[OutboxRow]] = []
+        self._pauses = Pauses(settings.destinations, runtime.monotonic)
 
     def stop(self) -> None:
         """Stop starting new sends, in this run and all later ones. It's safe to call from a signal handler."""
@@ -139,22 +150,37 @@ class Relay:
             counts_pending=counts_pending,
             calls=ParallelCalls(self._parallel),
             unread=self._unread,
+            pauses=self._pauses,
         )
         self._unread = []  # after an error, the next run starts from the beginning
         began = now()
-        sent = 0
+        # The next batches of a stream that is behind may hold other destinations' rows, so the sweep gets skipped rows.
+        is_behind = keys is not None and len(keys) >= _KEYS_WHEN_BEHIND
         leases = self.store.leases(run)
         with run.calls:
-            try:
-                while run.has_time() and (rows := leases.next()):
-                    sent += self._round(rows, leases, run)
-            except Unavailable:
-                leases.release()
-                raise
-            leases.release()
+            sent = self._drain(leases, run)
+            failed = set(leases.failed)
+            while run.pauses.has_skipped and run.has_time() and not is_behind:
+                run.pauses.end()
+                skipped = self.store.leases(replace(run, counts_pending=False))
+                sent += self._drain(skipped, run)
+                failed.update(skipped.failed)
         self._unread = run.unread
         lag = max(0.0, began - leases.oldest)
-        return Relayed(sent=sent, failed=frozenset(leases.failed), pending=leases.pending, lag_seconds=lag)
+        return Relayed(sent=sent, failed=frozenset(failed), pending=leases.pending, lag_seconds=lag)
+
+    def _drain(self, leases: Leases, run: Run) -> int:
+        """Make one pass over the due rows, skipping paused destinations, and return how many were sent."""
+        run.pauses.has_skipped = False
+        sent = 0
+        try:
+            while run.has_time() and (rows := leases.next()):
+                sent += self._round(rows, leases, run)
+        except Unavailable:
+            leases.release()
+            raise
+        leases.release()
+        return sent
 
     # --- One round: no two rows of a group --------------------------------------------------------------------------
 
@@ -174,9 +200,11 @@ class Relay:
         turns = zip_longest(*(self._packed(queue_url, queue_rows) for queue_url, queue_rows in sendable.items()))
         calls = [call for turn in turns for call in turn if call is not None]
         sent = 0
-        for start in range(0, len(calls), self._parallel):
-            answers = run.calls.map(partial(self._send_in_time, run), calls[start : start + self._parallel])
-            tried = [row for answer in answers for row in answer]
+        while calls := _release_paused(calls, leases, run.pauses):
+            responses = run.calls.map(partial(self._send_in_time, run), calls[: self._parallel])
+            calls = calls[self._parallel :]
+            run.pauses.record_failures(_unavailable(responses))
+            tried = [row for response in responses for row in response.rows]
             self._record(tried, leases)
             sent += sum(row.state == "SENT" for row in tried)
         return sent
@@ -217,8 +245,10 @@ class Relay:
             run.retried_groups.add(group)
         return group in run.retried_groups
 
-    def _send_in_time(self, run: Run, call: _Call) -> list[OutboxRow]:
-        return self._send(call.queue_url, call.rows) if run.has_time() else []
+    def _send_in_time(self, run: Run, call: _Call) -> _Response:
+        began = self.runtime.monotonic()
+        rows = self._send(call.queue_url, call.rows) if run.has_time() else []
+        return _Response(rows, self.runtime.monotonic() - began)
 
     def _send(self, queue_url: str, rows: Sequence[OutboxRow]) -> list[OutboxRow]:
         """Send rows to one queue, and return the rows updated with their results."""
@@ -296,3 +326,30 @@ class Relay:
             state=row.state,
             **row.log_fields,
         )
+
+
+def _release_paused(calls: Sequence[_Call], leases: Leases, pauses: Pauses) -> list[_Call]:
+    """Release the rows that were leased before their destination was paused, unchanged, and return the other calls."""
+    kept = []
+    released = []
+    for call in calls:
+        if all(pauses.skip(row.destination) for row in call.rows):
+            released += [replace(row, owner=None, lease_until=0.0) for row in call.rows]
+        else:
+            kept.append(call)
+    if released:
+        leases.settle(released)
+    return kept
+
+
+def _unavailable(responses: Sequence[_Response]) -> dict[str, float]:
+    """Return the destinations that neither accepted nor rejected any row, with the seconds of their slowest call."""
+    slowest: dict[str, float] = {}
+    available = set()
+    for rows, seconds in responses:
+        for row in rows:
+            if row.state == "SENT" or row.last_code == REFUSED:
+                available.add(row.destination)
+            else:
+                slowest[row.destination] = max(seconds, slowest.get(row.destination, 0.0))
+    return {name: seconds for name, seconds in slowest.items() if name not in available}

@@ -12,6 +12,7 @@ from claim_check._former import forward
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, UnsupportedVersion
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
 from claim_check.object_keys import key_hash
+from claim_check.outbox.pauses import Pauses
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.retry import Retry
 from claim_check.runtime import Runtime
@@ -253,6 +254,7 @@ class Run:
             normally marked as failed, but may still be sent if it's in one of these groups. A row for a standard queue
             counts as its own group.
         unread: At most one read of a DynamoDB table's pending rows, which a sweep began but had no time to finish.
+        pauses: The destinations whose rows shouldn't be leased for now.
     """
 
     owner: str
@@ -266,6 +268,7 @@ class Run:
     calls: ParallelCalls = field(default_factory=lambda: ParallelCalls(1))
     retried_groups: set[str] = field(default_factory=set)
     unread: list[Iterator[OutboxRow]] = field(default_factory=list)
+    pauses: Pauses = field(default_factory=Pauses)
 
     def leaves_group(self, row: OutboxRow) -> bool:
         """Return whether a row leaves its FIFO group after a send attempt, so that the next row can be sent."""

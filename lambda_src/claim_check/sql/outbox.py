@@ -403,7 +403,8 @@ class PostgresLeases:
 
         Fall back to scanning the oldest rows if there are too many groups, or if another relay leased the rows first.
         """
-        wanted = {"groups": continued, "limit": BATCH, "destinations": self._destinations}
+        destinations = [name for name in self._destinations if not self._run.pauses.skip(name)]
+        wanted = {"groups": continued, "limit": BATCH, "destinations": destinations}
         if self._searches_by_group:
             keys = due_keys(self._database, self._lease_values() | wanted)
             if keys is None:
