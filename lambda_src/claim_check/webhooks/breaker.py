@@ -7,6 +7,11 @@ endpoint paused.
 A delivery's first attempt bypasses an open breaker, because a new event shows whether the endpoint is down or only
 fails on certain events. First attempts do wait after a 429 response. They also wait after a timeout, because a request
 that hangs ties up a Lambda invocation.
+
+The breaker stays open for 30 seconds, and then lets one *probe* through. That would limit a rate-limited endpoint to a
+few deliveries a minute, because each success releases the backlog, which opens the breaker again. So after 429
+responses, the first probe comes within a second. Each probe uses an attempt, so custom delays, which may allow only a
+few attempts, keep the 30 seconds.
 """
 
 from __future__ import annotations
@@ -32,6 +37,9 @@ _PAUSES_PER_SCHEDULE: Final = SQS_MAX_RECEIVE_COUNT // 2
 RESERVED_SECONDS: Final = 30.0
 """How long a turn is kept for the delivery that has reserved it."""
 
+_THROTTLED_SECONDS: Final = 1.0
+"""How long the breaker first stays open after 429 responses."""
+
 _RECORD_EVERY_SECONDS: Final = 60.0
 """How often a healthy endpoint's success is written to the table, at most."""
 
@@ -51,16 +59,18 @@ class Breaker:
         attempt: int,
         published_at: float,
         schedule_seconds: float = 0,
+        probes_early: bool = False,
     ) -> None:
         self._table = table
         self._endpoint = endpoint
         self._published_at = published_at
         self._longest_pause = max(MAX_PAUSE_SECONDS, schedule_seconds / _PAUSES_PER_SCHEDULE)
         self._rank = f"{attempt:06}#{_LATEST_MILLISECOND - int(published_at * 1000):015}#{delivery_id}"
+        self._probes_early = probes_early
         self._needs_turn = _needs_turn(endpoint, attempt)
 
-    def pause(self, now: float) -> float:
-        """Return the seconds to wait, or 0 if the delivery may be sent now."""
+    def pause(self, now: float, *, random: float = 0.5) -> float:
+        """Return the seconds to wait, or 0 if the delivery may be sent now. ``random`` is between 0 and 1."""
         if not self._needs_turn:
             return 0.0
         endpoint = self._endpoint
@@ -71,7 +81,11 @@ class Breaker:
         if not endpoint.failures:  # wait as long as the previous request has been running
             return self._at_least(now + TIMEOUT_SECONDS - endpoint.open_until, now)
         if not is_next:
-            return self._at_least(OPEN_SECONDS, now)
+            seconds = self._at_least(OPEN_SECONDS, now)
+            if self._probes_early and _is_throttled(endpoint):
+                # Otherwise, a burst's deliveries keep coming back together, and the endpoint takes only a few of them.
+                seconds *= 0.75 + random / 2
+            return seconds
         if self._rank != endpoint.next_rank:
             self._table.reserve_turn(endpoint, self._rank)
         return max(1.0, endpoint.open_until - now)
@@ -88,9 +102,20 @@ class Breaker:
             if endpoint.failures or _may_hang(endpoint) or now - endpoint.answered_at > _RECORD_EVERY_SECONDS:
                 self._table.record_success(endpoint, answer.text, now=now)
             return
-        failures = endpoint.failures + 1
-        opens = failures == FAILURES or (failures > FAILURES and self._needs_turn)
-        self._table.record_failure(endpoint, answer.text, now=now, open_until=now + OPEN_SECONDS if opens else None)
+        seconds = self._open_seconds(answer)
+        self._table.record_failure(endpoint, answer.text, now=now, open_until=now + seconds if seconds else None)
+
+    def _open_seconds(self, answer: Answer) -> float | None:
+        """Return how long the next probe must wait after this failure, or None to leave its time as it is."""
+        endpoint = self._endpoint
+        was_open = endpoint.failures >= FAILURES
+        if was_open and not self._needs_turn:
+            return None
+        if answer.status == HTTPStatus.TOO_MANY_REQUESTS and self._probes_early:
+            # Concurrent deliveries read the same count. Any of them may be the fifth, and the count isn't of probes.
+            previous = endpoint.open_until - endpoint.answered_at if was_open else 0.0
+            return min(max(_THROTTLED_SECONDS, 2 * previous, answer.retry_after or 0.0), OPEN_SECONDS)
+        return OPEN_SECONDS if endpoint.failures + 1 >= FAILURES else None
 
     def _at_least(self, seconds: float, now: float) -> float:
         """Return a delay of at least ``seconds`` that grows with the delivery's age."""
@@ -109,8 +134,11 @@ def _needs_turn(endpoint: Endpoint, attempt: int) -> bool:
     """
     if _may_hang(endpoint):
         return True
-    asks_for_less = endpoint.last_answer == str(HTTPStatus.TOO_MANY_REQUESTS.value)
-    return endpoint.failures >= FAILURES and (attempt > 1 or asks_for_less)
+    return endpoint.failures >= FAILURES and (attempt > 1 or _is_throttled(endpoint))
+
+
+def _is_throttled(endpoint: Endpoint) -> bool:
+    return endpoint.last_answer == str(HTTPStatus.TOO_MANY_REQUESTS.value)
 
 
 def _may_hang(endpoint: Endpoint) -> bool:

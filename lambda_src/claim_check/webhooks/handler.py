@@ -80,8 +80,12 @@ class Webhooks:
     allow_private: bool = False
 
     @property
+    def _has_default_delays(self) -> bool:
+        return tuple(self.delays) == WEBHOOK_DELAYS
+
+    @property
     def _schedule_seconds(self) -> float:
-        if tuple(self.delays) == WEBHOOK_DELAYS:
+        if self._has_default_delays:
             return _DEFAULT_SCHEDULE_SECONDS
         return max(sum(self.delays), _SHORTEST_SCHEDULE_SECONDS)
 
@@ -153,8 +157,9 @@ class Webhooks:
             attempt=message.attempt,
             published_at=message.published_at.timestamp() if message.published_at else now,
             schedule_seconds=self._schedule_seconds,
+            probes_early=self._has_default_delays,
         )
-        if pause := breaker.pause(now):
+        if pause := breaker.pause(now, random=self.runtime.random()):
             # Give up only if the endpoint has failed after this delivery's retry period ended. Otherwise it may have
             # recovered.
             cutoff = endpoint.answered_at - self._schedule_seconds if endpoint.failures else None

@@ -94,7 +94,7 @@ def test_repeated_429_responses_pause_delivery_of_new_events_to_the_endpoint(del
     for number in range(20):
         publish(deliveries, number)
     run_for(deliveries, OPEN_SECONDS - 1)
-    assert len(deliveries.requests) == FAILURES
+    assert len(deliveries.requests) == FAILURES + 4  # the probes after 1, 3, 7, and 15 seconds
 
 
 @pytest.mark.parametrize("method", ["record_success", "mark_slow"])
