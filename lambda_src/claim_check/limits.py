@@ -216,6 +216,9 @@ DEFAULT_MEMORY_MIB: Final = 512
 FUNCTION_BASE_MEMORY_MIB: Final = 192
 """The memory that the interpreter, the AWS clients, and the library use before any payload is read."""
 
+MAX_RETRY_DELAY_SECONDS: Final = SQS_MAX_VISIBILITY_SECONDS - 3600
+"""The longest retry delay that a handler can request. It leaves an hour, as SQS's limit counts from the receive."""
+
 WEBHOOK_DELAYS: Final = (0, 0, 0, 10, 10, 1, 2, 3, 4, 6, 10, 15, 24, 38, 60, *[60] * 35)
 """The delay in seconds before each webhook retry. This matches SNS: 51 attempts over 38 minutes."""
 

@@ -9,7 +9,7 @@ from aws_cdk.assertions import Match, Template
 
 from claim_check import limits, object_keys
 from claim_check.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS
-from claim_check.consume import failures, races
+from claim_check.consume import races
 from claim_check.consume.inbox.kept_messages import KEPT_MESSAGE_BYTES
 from claim_check.consume.inbox.message_copies import COPY_BYTES
 from claim_check.consume.loads import items as load_items
@@ -64,7 +64,7 @@ CONSTANTS = {
     "Messages handled at once in a worker": (DEFAULT_CONCURRENCY, queue_consumer._MAX_RECORDS_OF_WORKER),
     "Time to finish after a stop on Fargate": (MAX_GRACE_SECONDS,),
     "Attempts": (limits.DEFAULT_MAX_ATTEMPTS, RETRY_SECONDS / 2, RETRY_SECONDS),
-    "Longest delay between attempts": (DEFAULT_BACKOFF.cap / 60, failures._MAX_DELAY_SECONDS / 3600),
+    "Longest delay between attempts": (DEFAULT_BACKOFF.cap / 60, limits.MAX_RETRY_DELAY_SECONDS / 3600),
     "How long S3, SQS, or the inbox can be down before messages are dead-lettered": (DEFAULT_OUTAGE_SECONDS / 3600,),
     "Writes in a DynamoDB transaction": (limits.TRANSACTION_MAX_ITEMS - 1, limits.TRANSACTION_MAX_BYTES / 1e6),
     "DynamoDB item": (limits.DYNAMODB_MAX_ITEM_BYTES / KIB, items.MAX_DIGITS),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -17,7 +18,12 @@ from aws_cdk import aws_secretsmanager as secretsmanager
 from aws_cdk import aws_sns as sns
 from constructs import Construct
 
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES, WEBHOOK_DELAYS, WEBHOOK_RETRY_AFTER_SECONDS
+from claim_check.limits import (
+    MAX_RETRY_DELAY_SECONDS,
+    SQS_MAX_BATCH_ENTRIES,
+    WEBHOOK_DELAYS,
+    WEBHOOK_RETRY_AFTER_SECONDS,
+)
 from claim_check.settings import InlineMode, ProducerSettings, WebhookSettings
 from claim_check.tables import PARTITION_KEY, SORT_KEY, TTL
 from claim_check.wire_format import Compression
@@ -142,7 +148,8 @@ class WebhookDelivery(Construct):
                 An open circuit breaker postpones attempts, so retries also stop at a time limit, even if attempts
                 remain. The limit is one day by default. If you pass delays, the limit is their sum, but at least one
                 minute. An endpoint can stretch any shorter delay to 30 minutes with ``Retry-After``. Even then, your
-                delays must fit in 60 hours.
+                delays must fit in 60 hours. A delay over 11 hours is split into equal parts, with an extra attempt
+                between them, because SQS can't hide a message for much longer.
             allow_private: Whether to allow endpoints with private IP addresses.
             pipeline: Additional arguments for `ClaimCheckPipeline`, such as ``bucket`` or ``alarm_topic``. You can't
                 pass ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``,
@@ -161,6 +168,7 @@ class WebhookDelivery(Construct):
         _check_arguments(mistakes, pipeline)
         reject_own_options(mistakes, WebhookDelivery, pipeline.get("function_options") or {})
         mistakes.raise_all()
+        delays = [part for delay in delays for part in _split(delay)]
 
         key = pipeline.get("encryption_key")
         timeout = Duration.seconds(_TIMEOUT_SECONDS)
@@ -228,6 +236,13 @@ def _check_delays(mistakes: Mistakes, delays: Sequence[int]) -> None:
         "least 30 min",
         "leave it out to use the default of 51 attempts in 38 minutes",
     )
+
+
+def _split(delay: int) -> list[int]:
+    """Split a delay into the fewest equal parts that a consumer can wait for, keeping their sum."""
+    parts = max(1, math.ceil(delay / MAX_RETRY_DELAY_SECONDS))
+    seconds, remainder = divmod(delay, parts)
+    return [seconds + 1] * remainder + [seconds] * (parts - remainder)
 
 
 def _check_arguments(mistakes: Mistakes, arguments: Mapping[str, object]) -> None:

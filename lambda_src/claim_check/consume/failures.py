@@ -27,7 +27,7 @@ from claim_check.consume.races import ItemChanged, NoTimeAfterRace, Outraced
 from claim_check.consume.retry_time import RetryTime, ScheduledFailure, ScheduledPause, ScheduleOver
 from claim_check.consume.tracebacks import traceback_of
 from claim_check.errors import ConsumeError, ErrorCode, PermanentError, RetryLater
-from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS
+from claim_check.limits import MAX_RETRY_DELAY_SECONDS, SQS_MAX_VISIBILITY_SECONDS
 from claim_check.messages.delivery import Delivery
 from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.object_keys import is_name
@@ -77,9 +77,6 @@ _DENIED_BY_POSTGRES: Final = r"permission denied for [a-z ]+ [\w$]+"
 _EXITED: Final = (
     "SystemExit at {}: the process ends, and nothing more is committed. Fix: return from the handler, or raise an error"
 )
-
-_MAX_DELAY_SECONDS: Final = SQS_MAX_VISIBILITY_SECONDS - 3600
-"""The longest retry delay that a handler can request. It leaves an hour, as SQS's limit counts from the receive."""
 
 
 def is_refunded(error: Exception) -> bool:
@@ -146,7 +143,7 @@ def delay_after(error: Exception, *, failures: int, fraction: float) -> int:
     ``fraction`` is a random number in [0, 1), for jitter.
     """
     if isinstance(error, RetryLater) and error.seconds is not None:
-        return math.ceil(min(_MAX_DELAY_SECONDS, error.seconds))
+        return math.ceil(min(MAX_RETRY_DELAY_SECONDS, error.seconds))
     return DEFAULT_BACKOFF.delay(failures, fraction)
 
 

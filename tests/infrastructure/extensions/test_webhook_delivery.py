@@ -75,3 +75,20 @@ def test_each_pipeline_argument_is_either_supported_or_rejected_with_a_specific_
 def test_unsupported_pipeline_options_are_accepted_if_set_to_none_false_or_zero():
     neutral = {"fifo": None, "retention": None, "isolate_tenants": False, "max_batching_window": Duration.seconds(0)}
     assert not WebhookDelivery(make_stack(), "Webhooks", **neutral).pipeline.queue.queue.fifo
+
+
+@pytest.mark.parametrize(
+    "seconds, expected",
+    [
+        ([0, 60, 39_600], [0, 60, 39_600]),
+        ([39_601], [19_801, 19_800]),
+        ([3600, 86_400, 86_400], [3600, *[28_800] * 6]),
+        ([216_000], [36_000] * 6),
+    ],
+)
+def test_delays_over_11_hours_are_split_so_that_the_attempts_last_for_their_sum(seconds, expected):
+    stack = make_stack()
+    WebhookDelivery(stack, "Webhooks", retry_delays=[Duration.seconds(delay) for delay in seconds])
+    variables = only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]
+    assert json.loads(variables["CLAIM_CHECK_WEBHOOK_DELAYS"]) == expected
+    assert variables["CLAIM_CHECK_MAX_ATTEMPTS"] == str(1 + len(expected))
