@@ -13,7 +13,8 @@ from claim_check_cdk.base.tokens import known_seconds
 _CONTEXT: Final = "claim-check:one-message"
 _ON_THREADS: Final = (
     "run on threads in one process, so a handler that uses a fixed file path, a global variable, or a shared "
-    "connection can mix up their data."
+    "connection can mix up their data. They also share the CPU and the timeout, so slow handlers can time out in a "
+    "backlog."
 )
 
 

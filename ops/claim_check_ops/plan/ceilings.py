@@ -10,7 +10,8 @@ from claim_check.aws.message_compression import WRITE_UNIT_BYTES
 from claim_check.limits import DAY_SECONDS
 from claim_check.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
-from claim_check_ops.plan.assumptions import AWS
+from claim_check_ops.plan.assumptions import AWS, MAX_CONCURRENCY
+from claim_check_ops.plan.limits import concurrency_setting
 from claim_check_ops.terminal import format_duration
 
 if TYPE_CHECKING:
@@ -44,7 +45,9 @@ _RECONCILED_PER_DAY: Final = 29_000_000
 
 def warnings(work: Workload) -> list[str]:
     """Return a warning for each ceiling that a workload exceeds, with what to do about it."""
-    return [f"Warning: {text}" for check in (_dynamodb, _sqs, _reconciler, _stack) for text in check(work)]
+    return [
+        f"Warning: {text}" for check in (_dynamodb, _sqs, _fifo_backlog, _reconciler, _stack) for text in check(work)
+    ]
 
 
 def _dynamodb(work: Workload) -> Iterator[str]:
@@ -85,6 +88,19 @@ def _sqs(work: Workload) -> Iterator[str]:
                 f"A blocked FIFO group reaches {_FIFO_LOOKAHEAD_MESSAGES:,} messages after {format_duration(seconds)}, "
                 "and then stops the other groups. Fix: use more groups, or unblock it sooner."
             )
+
+
+def _fifo_backlog(work: Workload) -> Iterator[str]:
+    if work.batch_size == 1 or work.groups is None:
+        return
+    # At twice the rate, a backlog drains as fast as it grew. A group never uses more than one invocation.
+    needed = min(math.ceil(2 * work.rate * work.seconds), work.groups)
+    if needed > MAX_CONCURRENCY:
+        yield (
+            "In a backlog, SQS fills a FIFO batch from one group, so each invocation handles one message at a time. "
+            f"Catching up takes {needed:,} concurrent invocations, and this figure replaces the pipeline concurrency "
+            f"above. Fix: {concurrency_setting(needed)}."
+        )
 
 
 def _reconciler(work: Workload) -> Iterator[str]:

@@ -181,6 +181,9 @@ def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
         ("--rate", 8, 9, "29 million"),
         ("--seconds 600 --rate", 200, 201, "a queue allows 120,000"),
         ("--groups 100 --rate", 34, 35, "reaches 120,000 messages"),
+        ("--groups 1000 --seconds 1 --rate", 5, 6, "Catching up takes"),
+        ("--rate 12 --seconds 3 --groups", 10, 11, "Catching up takes"),
+        ("--rate 12 --seconds 3 --groups 1000 --batch-size", 1, 2, "above. Fix: set max_concurrency=72."),
         ("--rate 1 --consumers", 6, 7, "13 pipelines, or 6"),
     ],
 )
