@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from aws_cdk import aws_lambda as lambda_
+from constructs import Construct
 
 from claim_check.settings import SETTING_PREFIX, OutboxSettings, ProducerSettings
 from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
@@ -15,6 +16,14 @@ from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
 _PYTHON: Final = re.compile(r"python(3\.(?:1[1-9]|[2-9][0-9]))")
+
+_DESTINATIONS: Final = {
+    "topic_arn": "SnsDestination(topic)",
+    "event_bus_arn": "EventBridgeDestination(bus)",
+    "function_arn": "LambdaDestination(function)",
+    "bucket_arn": "S3Destination(bucket)",
+}
+"""The destination for each kind of target other than a queue, keyed by an attribute that identifies the kind."""
 
 
 def default_options(store: PostgresStore | None) -> dict[str, Any]:
@@ -73,7 +82,7 @@ def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[st
 
 
 def check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
-    """Record a mistake for each unknown option, and for an invalid architecture, log group, or runtime."""
+    """Record a mistake for each unknown option, and for an invalid architecture, log group, runtime, or destination."""
     known_options = inspect.signature(lambda_.Function.__init__).parameters
     for name in options:
         if name not in known_options:
@@ -103,4 +112,18 @@ def check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
         runtime.name if is_runtime else repr(runtime),
         "the runtime library needs Python 3.11 or newer",
         f"use lambda_.Runtime.{DEFAULT_RUNTIME}",
+    )
+    for name in ("on_failure", "on_success"):
+        _check_destination(mistakes, name, options.get(name))
+
+
+def _check_destination(mistakes: Mistakes, option: str, target: object) -> None:
+    if not target or hasattr(target, "bind"):
+        return
+    call = next((call for name, call in _DESTINATIONS.items() if hasattr(target, name)), "SqsDestination(queue)")
+    mistakes.add(
+        option,
+        f"the construct '{target.node.path}'" if isinstance(target, Construct) else repr(target),
+        "must be a Lambda destination",
+        f"pass {call}, from aws_cdk.aws_lambda_destinations",
     )

@@ -1,0 +1,30 @@
+"""A queue or topic that's passed as a function's destination is told which class to wrap it in."""
+
+import pytest
+from aws_cdk import aws_sns as sns
+from aws_cdk import aws_sqs as sqs
+from aws_cdk.assertions import Template
+from aws_cdk.aws_lambda_destinations import SnsDestination, SqsDestination
+
+from claim_check_cdk import InvalidSettingsError, ProducerFunction
+from tests.support.templates import imported_queue, new_stack, without_function
+
+
+@pytest.mark.parametrize(
+    "option, create, destination",
+    [
+        ("on_failure", sqs.Queue, SqsDestination),
+        ("on_failure", imported_queue, SqsDestination),
+        ("on_success", sns.Topic, SnsDestination),
+    ],
+)
+def test_a_plain_target_is_rejected_and_the_advice_works(option, create, destination):
+    def stack_with(wrap):
+        stack = new_stack()
+        options = {option: wrap(create(stack, "Target"))}
+        ProducerFunction(stack, "Producer", pipeline=without_function(stack), function_options=options)
+        return stack
+
+    with pytest.raises(InvalidSettingsError, match=rf"{option}.*Fix: .*{destination.__name__}"):
+        stack_with(lambda target: target)
+    Template.from_stack(stack_with(destination)).resource_count_is("AWS::Lambda::EventInvokeConfig", 1)
