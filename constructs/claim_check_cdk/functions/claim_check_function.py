@@ -34,10 +34,11 @@ from claim_check_cdk.packaging import likely_secrets, wheels
 from claim_check_cdk.packaging.bundling import Bundle, bundle, placeholder
 from claim_check_cdk.policies.policy_size import check_policies_at_synth
 from claim_check_cdk.policies.service_access import needs_resource_policy
+from claim_check_cdk.rules.asset_platform import check_platform
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.imports import check_imports
 from claim_check_cdk.rules.services import SENDING_KEY_ACTIONS, check_log_group_key
-from claim_check_cdk.rules.template import Templates
+from claim_check_cdk.rules.template import Resource, Templates
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
 CONSUMER_HANDLER: Final = "claim_check.handlers.consumer"
@@ -191,7 +192,7 @@ class ClaimCheckFunction(Construct):
 
         check_settings_at_synth(self.function, SETTINGS_OF_ENTRY_POINTS.get(handler))
         check_policies_at_synth(self.role)
-        self._check_asset(code)
+        self._check_asset(code, has_driver=store is not None)
         self._warn_of_memory(memory_size_mib)
         if store:
             store.check_network(self._cfn_function)
@@ -234,9 +235,14 @@ class ClaimCheckFunction(Construct):
             reject_own_options(mistakes, _configured_through(self), options)
         mistakes.raise_all()
 
-    def _check_asset(self, code: HandlerCode) -> None:
+    def _check_asset(self, code: HandlerCode, *, has_driver: bool) -> None:
         has_only_library = code.folder is None and code.requirements is None
-        if has_only_library or not cdk.Stack.of(self).bundling_required:
+        if (has_only_library and not has_driver) or not cdk.Stack.of(self).bundling_required:
+            return
+        self._asset_key = str(cast("lambda_.CfnFunction.CodeProperty", self._cfn_function.code).s3_key)
+        if not is_for_emulator(self):
+            check_final_template(self.function, self._check_platform)
+        if has_only_library:
             return
         self._check_size(self.bundle.size(), "handler_package" if code.requirements is None else "requirements_lock")
         self._warn_of_old_boto3()
@@ -247,17 +253,22 @@ class ClaimCheckFunction(Construct):
         self._check_imports_at_synth(code.handler, code.requirements)
 
     def _check_imports_at_synth(self, handler: str, requirements: Path | None) -> None:
-        asset = cast("lambda_.CfnFunction.CodeProperty", self._cfn_function.code)
-
         def check(templates: Templates) -> Iterator[Finding]:
             resource = templates.resource_of(self.function)
             if resource is not None:
-                key = templates.value_of(self, str(asset.s3_key))
-                code = resource.properties.get("Code")
-                has_other_code = not isinstance(code, dict) or code.get("S3Key") != key
+                has_other_code = self._has_other_code(templates, resource)
                 yield from check_imports(resource, handler, self.bundle, requirements, has_other_code=has_other_code)
 
         check_final_template(self.function, check)
+
+    def _check_platform(self, templates: Templates) -> Iterator[Finding]:
+        resource = templates.resource_of(self.function)
+        if resource is not None and not self._has_other_code(templates, resource):
+            yield from check_platform(resource, self.function, self.bundle.path, set_in="function_options")
+
+    def _has_other_code(self, templates: Templates, resource: Resource) -> bool:
+        code = resource.properties.get("Code")
+        return not isinstance(code, dict) or code.get("S3Key") != templates.value_of(self, self._asset_key)
 
     def _check_log_group(self, templates: Templates) -> Iterator[Finding]:
         resource = templates.resource_of(self.log_group)
@@ -285,7 +296,7 @@ class ClaimCheckFunction(Construct):
             "remove packages or files (for Parquet, use pyarrow without pandas), or pass a function with a container "
             "image to add_consumer()",
         )
-        if not _is_local(self):
+        if not is_for_emulator(self):
             raise InvalidSettingsError(describe(self), [mistake])
         cdk.Annotations.of(self).add_warning_v2("claim-check:asset-size", str(mistake))
 
@@ -294,7 +305,7 @@ class ClaimCheckFunction(Construct):
             cdk.Annotations.of(self).add_warning_v2(
                 "claim-check:new-account-memory",
                 f"This function has {memory_mib} MiB of memory, and new AWS accounts are limited to "
-                f"{LAMBDA_NEW_ACCOUNT_MEMORY_MIB} MiB. If its deployment fails, {self._how_to_lower_memory}, "
+                f"{LAMBDA_NEW_ACCOUNT_MEMORY_MIB} MiB or less. If its deployment fails, {self._how_to_lower_memory}, "
                 "or ask AWS Support to raise the limit.",
             )
 
@@ -342,11 +353,11 @@ def build_asset(
         excluded=[Path(app.outdir)] if isinstance(app, cdk.Stage) else [],
         python_version=python_version,
         machine="arm64" if architecture.name == "arm64" else "x86_64",
-        local=_is_local(scope),
+        local=is_for_emulator(scope),
         build_dir=build_dir,
         **contents,
     )
-    if not asset.has_byte_code and not _is_local(scope):
+    if not asset.has_byte_code and not is_for_emulator(scope):
         # Annotate the stack, so that the CDK prints this message once instead of once per function.
         cdk.Annotations.of(cdk.Stack.of(scope)).add_info(
             f"The Lambda asset has no .pyc files, since {runtime.name} is not installed and was not downloaded: "
@@ -355,7 +366,8 @@ def build_asset(
     return asset
 
 
-def _is_local(scope: Construct) -> bool:
+def is_for_emulator(scope: Construct) -> bool:
+    """Return whether assets are built for the emulator, which runs them on this machine's Python."""
     return str(scope.node.try_get_context(LOCAL_CONTEXT)).lower() == "true"
 
 

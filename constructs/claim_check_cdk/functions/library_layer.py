@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
 from claim_check_cdk.base.validation import Mistakes
-from claim_check_cdk.functions.claim_check_function import build_asset
+from claim_check_cdk.functions.claim_check_function import build_asset, is_for_emulator
 from claim_check_cdk.functions.function_options import is_supported_python
+from claim_check_cdk.rules.asset_platform import check_platform
+from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.template import Templates
 
 
 def check_takes_layer(mistakes: Mistakes, function: lambda_.IFunction) -> None:
@@ -36,3 +41,12 @@ def add_library_layer(scope: Construct, function: lambda_.Function, *, postgres:
     )
     function.add_layers(layer)
     function.invalidate_version_based_on(asset.digest)  # without a feature flag, the CDK ignores a layer's content
+
+    def check(templates: Templates) -> Iterator[Finding]:
+        resource = templates.resource_of(function)
+        final_layer = templates.resource_of(layer)
+        if resource and final_layer and final_layer.reference() in (resource.raw("Layers") or []):
+            yield from check_platform(resource, function, asset.path / "python", set_in="the function's constructor")
+
+    if postgres and not is_for_emulator(scope):  # only the driver is compiled
+        check_final_template(function, check)

@@ -31,6 +31,7 @@ from claim_check_cdk.packaging.code_folders import (
     root_files,
     source_of,
 )
+from claim_check_cdk.packaging.lambda_runtime import AMAZON_LINUX_2023_SINCE_MINOR
 from claim_check_cdk.packaging.rebuilt_wheels import rebuilt_wheels
 from claim_check_cdk.packaging.requirements import Lock
 from claim_check_cdk.packaging.uv import BundlingError as BundlingError  # noqa: PLC0414 - users import it from here
@@ -43,9 +44,6 @@ Machine = Literal["arm64", "x86_64"]
 
 _FORMAT: Final = "3"
 """A version number that is part of every digest. Increment it when the same inputs must produce a different asset."""
-
-_AMAZON_LINUX_2023_SINCE: Final = (3, 12)
-"""The first Python runtime on Amazon Linux 2023 (glibc 2.34). Older ones run on Amazon Linux 2 (glibc 2.26)."""
 
 _FOLDER_NAME_CHARACTERS: Final = 16
 """How many characters of the digest go in an asset's folder name. Windows limits paths to 259 characters."""
@@ -332,7 +330,7 @@ def _write(sources: Mapping[str, bytes], folder: Path) -> None:
 def _uv_platform(python_version: str, machine: Machine) -> list[str]:
     """Return the uv options that select wheels for Lambda."""
     version = tuple(int(part) for part in python_version.split("."))
-    libc = "manylinux_2_34" if version >= _AMAZON_LINUX_2023_SINCE else "manylinux2014"
+    libc = "manylinux_2_34" if version >= (3, AMAZON_LINUX_2023_SINCE_MINOR) else "manylinux2014"
     platform = f"{'aarch64' if machine == 'arm64' else machine}-{libc}"
     return ["--python-platform", platform, "--python-version", python_version]
 

@@ -1,4 +1,4 @@
-"""The modules that Lambda's Python runtimes provide by themselves."""
+"""The modules and system libraries that Lambda's Python runtimes provide by themselves."""
 
 from __future__ import annotations
 
@@ -9,6 +9,9 @@ BOTO3: Final = frozenset({"boto3", "botocore", "dateutil", "jmespath", "s3transf
 
 NEWEST_KNOWN_MINOR: Final = 14
 """The newest Python 3 minor version that these lists cover. A later one may have additional standard modules."""
+
+AMAZON_LINUX_2023_SINCE_MINOR: Final = 12
+"""The first Python runtime on Amazon Linux 2023 (glibc 2.34). Older ones run on Amazon Linux 2 (glibc 2.26)."""
 
 _OTHERS: Final = frozenset(
     {"awslambdaric", "bootstrap", "pip", "runtime_client", "simplejson", "snapshot_restore_py", "test"}

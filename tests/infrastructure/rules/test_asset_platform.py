@@ -1,0 +1,95 @@
+"""Synthesis warns if a function's runtime or architecture changes after its compiled packages were installed."""
+
+import aws_cdk as cdk
+import jsii
+import pytest
+from aws_cdk import aws_lambda as lambda_
+from aws_cdk import aws_secretsmanager as secretsmanager
+
+from claim_check_cdk import ClaimCheckFunction, PostgresMigration, PostgresStore
+from claim_check_cdk.packaging.wheel_tags import unfit_for_architecture, unfit_for_runtime
+from tests.support.templates import make_function, make_stack, warnings_of, without_function
+from tests.support.wheels import write_files
+
+COMPILED = "cp314-cp314-manylinux_2_17_aarch64"
+
+
+@jsii.implements(cdk.IAspect)
+class CompanyRuntime:
+    def visit(self, node):
+        if isinstance(node, lambda_.CfnFunction):
+            node.runtime = "python3.13"
+
+
+def code_with(folder, tags):
+    wheel = "".join(f"Tag: {tag}\n" for tag in tags.split())
+    return write_files(folder, {"billing.py": "def handle(event, context): ...", "fast-1.0.dist-info/WHEEL": wheel})
+
+
+def store_in(stack):
+    return PostgresStore(secretsmanager.Secret.from_secret_name_v2(stack, "Secret", "shop"))
+
+
+@pytest.mark.parametrize(
+    "tags, runtimes, architectures",
+    [
+        ("py2-none-any py3-none-any", [11, 12, 13, 14], ["arm64", "x86_64"]),
+        (COMPILED, [14], ["arm64"]),
+        ("cp313-abi3-manylinux2014_x86_64", [13, 14], ["x86_64"]),
+        ("cp39-abi3-manylinux_2_28_aarch64", [12, 13, 14], ["arm64"]),
+        ("py3-none-manylinux_2_28_aarch64.manylinux_2_17_aarch64", [11, 12, 13, 14], ["arm64"]),
+    ],
+)
+def test_a_wheels_tags_decide_where_it_runs(tmp_path, tags, runtimes, architectures):
+    folder = code_with(tmp_path, tags)
+    assert [minor for minor in range(11, 15) if not unfit_for_runtime(folder, f"python3.{minor}")] == runtimes
+    assert [name for name in ("arm64", "x86_64") if not unfit_for_architecture(folder, name)] == architectures
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "overrides, expected",
+    [
+        ({}, []),
+        ({"Runtime": "python3.13"}, ["runtime = python3.13"]),
+        ({"Architectures": ["x86_64"]}, ["architecture = x86_64"]),
+        ({"Architectures": None}, ["architecture = x86_64"]),
+        ({"Runtime": {"Ref": "Chosen"}, "Architectures": ["x86_64"]}, ["architecture = x86_64"]),
+        ({"Architectures": [{"Ref": "Chosen"}]}, []),
+        ({"Runtime": "python3.13", "Code.S3Key": "built-in-ci.zip"}, []),
+    ],
+    ids=str,
+)
+def test_an_override_is_reported_if_it_is_known_to_break_the_asset(tmp_path, overrides, expected):
+    stack = make_stack()
+    cdk.CfnParameter(stack, "Chosen")
+    built = ClaimCheckFunction(
+        stack, "Billing", handler="billing.handle", handler_package=code_with(tmp_path, COMPILED)
+    )
+    for name, value in overrides.items():
+        built.function.node.default_child.add_property_override(name, value)
+    assert [warning.split(": ")[1] for warning in warnings_of(stack, "asset-platform")] == expected
+
+
+@pytest.mark.slow
+def test_the_librarys_own_driver_is_checked_and_the_advice_ends_the_warning():
+    stack = make_stack()
+    store = store_in(stack)
+    PostgresMigration(stack, "Default", store=store)
+    PostgresMigration(stack, "Advised", store=store, function_options={"runtime": lambda_.Runtime.PYTHON_3_13})
+    cdk.Aspects.of(stack).add(CompanyRuntime())
+    [warning] = warnings_of(stack, "asset-platform")
+    for part in ("Stack/Default/", "python3.13", "python3.14", "psycopg_binary", "function_options"):
+        assert part in warning
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_store, keeps_layer, count", [(True, True, 1), (False, True, 0), (True, False, 0)])
+def test_a_library_layer_is_checked_if_it_has_the_driver(has_store, keeps_layer, count):
+    stack = make_stack()
+    function = make_function(stack, timeout=cdk.Duration.minutes(3), memory_size=512)
+    without_function(stack, store=store_in(stack) if has_store else None).add_consumer(function, library_layer=True)
+    if not keeps_layer:
+        function.node.default_child.add_property_deletion_override("Layers")
+    cdk.Aspects.of(stack).add(CompanyRuntime())
+    assert len(warnings_of(stack, "asset-platform")) == count
