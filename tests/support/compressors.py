@@ -1,4 +1,4 @@
-"""Chooses the library that producers compress with."""
+"""Chooses the library that compresses and decompresses payloads."""
 
 import sys
 from contextlib import contextmanager
@@ -11,7 +11,7 @@ from claim_check.payloads import compression
 
 @contextmanager
 def compressing_with(name):
-    """Make producers look for isal again. For "zlib", they don't find it."""
+    """Make producers and readers look for isal again. For "zlib", they don't find it."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(sys.modules, "isal", {"isal": isal, "zlib": None}[name])
         compression._isal_zlib.cache_clear()

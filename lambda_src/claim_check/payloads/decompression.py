@@ -10,12 +10,19 @@ producers have no such metadata, so the claim's ``compression`` field determines
 
 The claim of a compressed payload has ``uncompressedLength`` instead of ``contentLength``, so that earlier releases
 reject the claim rather than misread it.
+
+The optional ``isal`` package decompresses faster than zlib, but can reject a valid header whose optional fields span
+two reads. It's therefore used only if an object has both the metadata and the header that this library writes. The
+metadata alone isn't enough, because producers in other languages write it too.
 """
 
 from __future__ import annotations
 
 import zlib
-from typing import TYPE_CHECKING, Final
+from contextlib import suppress
+from functools import cache
+from types import ModuleType
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import ChecksumMismatch
 from claim_check.limits import KIB
@@ -37,7 +44,26 @@ METADATA_COMPRESSED_SHA256: Final = "compressed-sha256"
 GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS
 """The ``wbits`` value that selects the gzip format in zlib."""
 
-_INPUT_BYTES: Final = 64 * KIB
+_OLDEST_ISAL: Final = (2, 32)
+"""Older versions of ISA-L, the C library in ``isal``, had bugs on some processors."""
+
+_OWN_HEADER: Final = b"\x1f\x8b\x08\x00"
+"""The start of a gzip header that has no optional fields, such as a file name."""
+
+_MIN_INPUT_BYTES: Final = 64 * KIB
+_USUAL_RATIO: Final = 4
+"""Sizes the input for a large read. More input would be slower, because each read copies the part that it leaves."""
+
+
+@cache
+def fast_zlib() -> ModuleType | None:
+    """Return isal's replacement for zlib, or None if it's missing, broken, or too old."""
+    with suppress(Exception):  # an optional speedup must never stop a publisher or a consumer
+        from isal import ISAL_MAJOR_VERSION, ISAL_MINOR_VERSION, isal_zlib
+
+        if (ISAL_MAJOR_VERSION, ISAL_MINOR_VERSION) >= _OLDEST_ISAL:
+            return isal_zlib
+    return None
 
 
 def is_compressed(stored: StoredObject) -> bool:
@@ -86,32 +112,40 @@ def is_senders_gzip(stored: StoredObject, claim: object) -> bool:
 
 def payload_body(opened: OpenedObject, claimed_length: int, claim: object = None) -> ByteStream:
     """Return a stream of the payload's bytes, decompressing the object if the claim calls for that."""
-    if holds_compressed(opened.info, claimed_length) or is_senders_gzip(opened.info, claim):
-        return _GzipBody(opened.body)
+    if holds_compressed(opened.info, claimed_length):
+        return _GzipBody(opened.body, has_own_metadata=True)
+    if is_senders_gzip(opened.info, claim):
+        return _GzipBody(opened.body, has_own_metadata=False)
     return opened.body
 
 
 class _GzipBody:
     """A `ByteStream` that decompresses a single gzip member, producing only as many bytes as each read asks for."""
 
-    def __init__(self, body: ByteStream) -> None:
+    def __init__(self, body: ByteStream, *, has_own_metadata: bool) -> None:
         self.can_idle = can_idle(body)
         self._body = body
-        self._decompressor = zlib.decompressobj(GZIP_WINDOW_BITS)
+        self._has_own_metadata = has_own_metadata
+        self._library: ModuleType = zlib
+        self._decompressor: Any = None
 
     def read(self, size: int, /) -> bytes:
         if size == 0:  # zlib treats 0 as no limit
             return b""
-        compressed = self._decompressor.unconsumed_tail
+        if self._decompressor is None:
+            compressed = self._next_input(size)
+            self._choose_decompressor(compressed)
+        else:
+            compressed = self._decompressor.unconsumed_tail
         while not self._decompressor.eof:
             try:
-                piece = self._decompressor.decompress(compressed, size)
-            except zlib.error:
+                piece: bytes = self._decompressor.decompress(compressed, size)
+            except self._library.error:
                 raise ChecksumMismatch("payload: its object is not valid gzip") from None
             if piece:
                 return piece
             if not self._decompressor.eof:
-                compressed = self._next_input()
+                compressed = self._next_input(size)
         if self._decompressor.unused_data or self._body.read(1):
             raise ChecksumMismatch("payload: its object has more bytes after the end of the gzip data")
         return b""
@@ -119,8 +153,13 @@ class _GzipBody:
     def close(self) -> None:
         self._body.close()
 
-    def _next_input(self) -> bytes:
-        compressed = self._body.read(_INPUT_BYTES)
+    def _choose_decompressor(self, first_input: bytes) -> None:
+        if self._has_own_metadata and first_input.startswith(_OWN_HEADER):
+            self._library = fast_zlib() or zlib
+        self._decompressor = self._library.decompressobj(GZIP_WINDOW_BITS)
+
+    def _next_input(self, output_bytes: int) -> bytes:
+        compressed = self._body.read(max(_MIN_INPUT_BYTES, output_bytes // _USUAL_RATIO))
         if not compressed:
             raise ChecksumMismatch("payload: its object ends before the end of the gzip data")
         return compressed

@@ -109,10 +109,10 @@ def test_only_the_aws_package_and_the_entry_points_import_aws_clients() -> None:
     ]
 
 
-def test_only_the_compressor_imports_isal() -> None:
+def test_only_one_module_imports_isal() -> None:
     files = [path for root in SOURCE_ROOTS for path in sources(root)]
     users = {line.partition(":")[0] for line in offences(files, lambda name: within(name, "isal"))}
-    assert users == {"lambda_src/claim_check/payloads/compression.py"}
+    assert users == {"lambda_src/claim_check/payloads/decompression.py"}
 
 
 def test_the_aws_package_does_not_import_handlers() -> None:
