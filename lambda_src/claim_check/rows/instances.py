@@ -7,11 +7,12 @@ from functools import partial
 from typing import Any, Final, NoReturn, TypeAlias
 
 from claim_check.payloads.file_format import FileFormat
-from claim_check.rows.cell_readers import CellReaders
+from claim_check.rows.cell_readers import CellReader, CellReaders
 from claim_check.rows.columns import fields_of
 from claim_check.rows.date_formats import formats_for
 from claim_check.rows.field_types import ANY, DATE, INTEGER, STRING
 from claim_check.rows.models import Field, Model
+from claim_check.rows.names import NameCache
 from claim_check.rows.notations import DATES, LONGEST_VALUE, PLACEHOLDERS
 from claim_check.rows.rejects import UNPARSED_TEXT_ADVICE, InvalidRow
 
@@ -20,6 +21,9 @@ RowBuilder: TypeAlias = Callable[[Sequence[Any]], Any]
 
 Planner: TypeAlias = Callable[[tuple[str, ...]], RowBuilder]
 """A function that returns the `RowBuilder` for some column names. An ignored column has an empty name."""
+
+_Step: TypeAlias = tuple[str, CellReader, tuple[str | None, ...], Field]
+"""How to convert a column: its field's name, its reader, the cells that count as blank, and its field."""
 
 _NULL_READING: Final = "{}=null;"
 
@@ -53,27 +57,25 @@ class InstancePlanner:
         self._readings = readers.readings
         self._is_shortened = readers.is_shortened
         self._readers = {field.name: readers.for_field(field) for field in model.fields}
+        self._step_by_column = NameCache(lambda column: self._step(column, *fields_of([column], model)))
 
     def __call__(self, columns: tuple[str, ...]) -> RowBuilder:
         """Return a function that converts one row's cells to an instance of the application's dataclass or model.
 
         Each name in ``columns`` is matched to a field of that class here, so the matching isn't repeated for every row.
         """
-        fields = fields_of(columns, self._model)
-        if problem := self._problem_with([field.name for field in fields if field]):
-            return partial(_reject, problem)
-        steps = []
-        for position, (column, field) in enumerate(zip(columns, fields, strict=True)):
-            if field is not None:
-                steps.append((position, field.name, self._readers[field.name], self._blanks(field), field))
-            elif column and self._model.sees_extras:
-                extra = Field(column, ANY, required=True, nullable=True)
-                steps.append((position, column, ANY.convert, self._nulls, extra))
+        steps = [(position, step) for position, column in enumerate(columns) if (step := self._step_by_column[column])]
+        filled = {step[0] for _, step in steps}
+        if len(filled) < len(steps) or not filled.issuperset(self._model.required):
+            fields = fields_of(columns, self._model)  # chooses between columns that match the same field
+            if problem := self._problem_with([field.name for field in fields if field]):
+                return partial(_reject, problem)
+            steps = [(position, step) for position, step in enumerate(map(self._step, columns, fields)) if step]
         create = self._model.create
 
         def build(cells: Sequence[Any]) -> object:
             values: dict[str, Any] = {}
-            for position, name, read, blanks, field in steps:
+            for position, (name, read, blanks, field) in steps:
                 cell = cells[position]
                 if cell in blanks:
                     self._add_blank(values, field, position, cell)
@@ -85,6 +87,13 @@ class InstancePlanner:
             return create(values)
 
         return build
+
+    def _step(self, column: str, field: Field | None) -> _Step | None:
+        if field is not None:
+            return field.name, self._readers[field.name], self._blanks(field), field
+        if column and self._model.sees_extras:
+            return column, ANY.convert, self._nulls, Field(column, ANY, required=True, nullable=True)
+        return None
 
     def _problem_with(self, filled: list[str]) -> str:
         if repeated := [name for name in filled if filled.count(name) > 1]:

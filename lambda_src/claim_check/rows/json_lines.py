@@ -18,6 +18,7 @@ from claim_check.rows.columns import NAME_CHARACTERS_SHOWN, StatedColumns
 from claim_check.rows.footer import footer_from, without_footer
 from claim_check.rows.instances import Planner, RowBuilder
 from claim_check.rows.models import Model
+from claim_check.rows.names import NameCache
 from claim_check.rows.notations import DECIMAL_POINT
 from claim_check.rows.rejects import InvalidRow, Rejects
 from claim_check.rows.text_file import BYTE_ORDER_MARK, TextFile
@@ -49,6 +50,7 @@ class JsonLinesTable:
         self._model = model
         self._format = file_format
         self._columns = columns
+        self._new_names = NameCache(lambda key: columns.new_name(key, key))
         self._rules = rules
         parse_float = exact_number if model else _finite_number
         self._decoder = json.JSONDecoder(
@@ -115,7 +117,7 @@ class JsonLinesTable:
         """Return the function that builds a row from a validated line.
 
         ``plan`` is called for each distinct sequence of keys, and the result is cached, as most lines have the same
-        keys.
+        keys. A file that leaves out its nulls can have too many sequences to cache, so ``plan`` must be cheap too.
         """
         if self._model is None and not self._columns.renames and not self._format.nulls:
             return self._checked_values
@@ -156,7 +158,7 @@ class JsonLinesTable:
         return source
 
     def _names(self, keys: Iterable[str]) -> tuple[str, ...]:
-        return tuple(self._columns.new_name(key, key) for key in keys)
+        return tuple([self._new_names[key] for key in keys] if self._columns.renames else keys)
 
     def _require_fields(self, keys: list[str]) -> None:
         """Raise `InvalidPayload` if the file's keys don't match the model's fields.

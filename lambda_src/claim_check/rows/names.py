@@ -1,9 +1,32 @@
-"""Normalizes column names."""
+"""Normalizes column names, and caches what was worked out from them."""
 
 from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+_Result = TypeVar("_Result")
+
+_MAX_CACHED_NAMES: Final = 2000
+_LONGEST_CACHED_NAME: Final = 200
+
+
+class NameCache(dict[str, _Result]):
+    """Maps a column name to a function's result, because JSON Lines repeats its names on every line.
+
+    A file may use its keys as data. Unlike `functools.lru_cache`, this limits their length as well as their number.
+    """
+
+    def __init__(self, compute: Callable[[str], _Result]) -> None:
+        self._compute = compute
+
+    def __missing__(self, name: str) -> _Result:
+        result = self._compute(name)
+        if len(self) < _MAX_CACHED_NAMES and len(name) <= _LONGEST_CACHED_NAME:
+            self[name] = result
+        return result
 
 
 def column_key(name: str) -> str:

@@ -1,11 +1,15 @@
 """JSON Lines: one object on each line."""
 
 import gzip
-from dataclasses import dataclass, field
+import json
+from dataclasses import dataclass, field, make_dataclass
 from decimal import Decimal
+from unittest.mock import Mock
 
 import pytest
 
+from claim_check import FileFormat
+from claim_check.rows import columns, models, names
 from tests.support.rows import SECRET, error_of, read, read_with_rejects
 
 CLEAN = '{"Order ID": 1, "price": 2.5}\n{"Order ID": 2, "tags": ["a"]}\n'
@@ -77,3 +81,27 @@ def test_a_json_document_is_rejected_as_not_json_lines(content, cause):
 
 def test_concatenated_files_with_byte_order_marks_can_be_read():
     assert read(CLEAN.encode("utf-8-sig") * 2) == read(CLEAN) * 2
+
+
+@pytest.mark.parametrize("renames", [None, {"A": "a"}])
+def test_keys_are_not_matched_again_for_each_combination(renames, monkeypatch):
+    keys = "abcdefgh"
+    model = make_dataclass("Sparse", [(key, int | None, None) for key in keys])
+    rows = [{key: bit for bit, key in enumerate(keys) if shape >> bit & 1} for shape in range(2 ** len(keys))]
+    monkeypatch.setattr(models, "match_key", Mock(wraps=names.match_key))
+    monkeypatch.setattr(columns, "column_key", Mock(wraps=names.column_key))
+    content = "\n".join(map(json.dumps, rows)).upper()
+    assert read(content, model, format=FileFormat(columns=renames)) == [model(**row) for row in rows]
+    assert models.match_key.call_count + columns.column_key.call_count < 10 * len(keys)
+
+
+def test_an_exact_key_wins_only_on_the_lines_that_have_it():
+    lines = ['{"ORDER_ID": 1}', '{"order_id": 2, "ORDER_ID": 9}', '{"other": 9, "ORDER_ID": 3}']
+    assert read("\n".join(lines), Order) == [Order(1), Order(2), Order(3)]
+
+
+@pytest.mark.parametrize("count, length", [(50_000, 10), (50, 10_000)], ids=["many", "long"])
+def test_keys_that_are_data_are_not_all_cached(count, length):
+    cache = names.NameCache(len)
+    assert all(cache[str(number).zfill(length)] == length for number in range(count))
+    assert sum(map(len, cache)) < count * length / 10
