@@ -13,6 +13,8 @@ import time
 import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,6 +27,7 @@ from benchmarks.figures import fanferro
 from benchmarks.figures.publish_batch import PRODUCER_SETTINGS, QUEUE, THREADS, publish_all
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import small_event
+from benchmarks.sides import Round, Side, median_seconds
 from claim_check import Producer, handlers
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 
@@ -35,23 +38,6 @@ ROUNDS: Final = 7
 EVENTS: Final = 2000
 EVENT_BYTES: Final = 200
 CALLS: Final = 100
-
-_PROGRAM: Final = f"""
-import asyncio, os, statistics, time, fanferro
-client = fanferro.Client(endpoint_url=os.environ["AWS_ENDPOINT_URL"], provisioning=fanferro.Provisioning.assume())
-queue = client.queue("bench", url={QUEUE!r})
-
-async def seconds():
-    began = time.process_time()
-    await queue.send_batch([{{"text": "x" * {EVENT_BYTES}}} for _ in range({EVENTS})])
-    return (time.process_time() - began) / {EVENTS}
-
-async def main():
-    async with client:
-        print(statistics.median([await seconds() for _ in range({ROUNDS})]))
-
-asyncio.run(main())
-"""
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
@@ -72,7 +58,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
         wall, cpu = child.run(f"{__name__}:seconds_per_event", environment=environment)
         yield _beside_boto3(wall, cpu)
         stand.say("fanferro")
-        yield _beside_fanferro(stand, environment, ours=cpu[0])
+        yield _beside_fanferro(stand, environment)
 
 
 def _kilobytes_per_call(function: str, environment: dict[str, str]) -> float:
@@ -112,16 +98,15 @@ def _beside_boto3(wall: list[float], cpu: list[float]) -> Figure:
     return Figure.noted(name, round(row.ratio, 2), unit="x", how=how).on_page(topic, rate, row)
 
 
-def _beside_fanferro(stand: Stand, environment: dict[str, str], *, ours: float) -> Figure:
-    command = [fanferro.install(stand), "-c", _PROGRAM]
-    output = child.execute(
-        command, environment=environment, timeout=child.TIMEOUT_SECONDS, what="fanferro", given="", log=stand.folder
-    )
-    theirs = float(output.split()[-1])
+def _beside_fanferro(stand: Stand, environment: dict[str, str]) -> Figure:
+    work = {"queue_url": QUEUE, "events": EVENTS, "event_bytes": EVENT_BYTES}
+    our_side = Side(f"{__name__}:publisher", environment, {})
+    their_side = Side("benchmarks.fanferro_producer:publisher", environment, work, python=fanferro.install(stand))
+    ours, theirs = median_seconds([our_side, their_side], ROUNDS)
     how = (
         f"Each side encodes {EVENTS:,} JSON documents of {EVENT_BYTES} bytes and sends them in batches, this library "
         f"with `publish_batch`. SQS responds in {SQS_SECONDS * 1000:g} ms. Each result is the median of {ROUNDS} "
-        "rounds."
+        "alternating rounds, with each side in its own process."
     )
     topic = Topic(Section.PUBLISHING, "Small events vs. fanferro", "fanferro")
     row = Row("CPU time per event", Unit.MICROSECONDS, ours * 1e6, theirs * 1e6)
@@ -129,13 +114,22 @@ def _beside_fanferro(stand: Stand, environment: dict[str, str], *, ours: float) 
     return Figure.at_most(name, round(row.ratio, 2), 3, unit="x", how=how).on_page(topic, row)
 
 
+@contextmanager
+def publisher() -> Iterator[Round]:
+    """Provide a round that publishes the events with this library, and returns the CPU seconds for each."""
+    publish = partial(_publish_events, Producer.from_environment())
+    publish()  # opens the connections
+    yield lambda: _timed(publish)[1] / EVENTS
+
+
+def _publish_events(producer: Producer) -> None:
+    publish_all(producer, [small_event(EVENT_BYTES, str(number)) for number in range(EVENTS)])
+
+
 def seconds_per_event() -> list[list[float]]:
     """Return the median wall time and CPU time to create and send an event, each for this library and for boto3."""
-    producer = Producer.from_environment()
+    ours = partial(_publish_events, Producer.from_environment())
     sqs = boto3.client("sqs")
-
-    def ours() -> None:
-        publish_all(producer, [small_event(EVENT_BYTES, str(number)) for number in range(EVENTS)])
 
     def send_batch(first: int) -> None:
         entries: list[Any] = [

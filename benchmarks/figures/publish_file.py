@@ -5,7 +5,6 @@ from __future__ import annotations
 import gzip
 import hashlib
 import json
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 import boto3
 
 from benchmarks.certificates import make_certificate
+from benchmarks.compressors import choose_compressor
 from benchmarks.far_services import CONNECTION_BYTES_PER_SECOND, S3_SECONDS, SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.publish_batch import PRODUCER_SETTINGS, QUEUE
@@ -24,7 +24,7 @@ from benchmarks.pipeline import event
 from benchmarks.sales import sales_file
 from benchmarks.sides import Round, Side, median_seconds
 from claim_check import Claim, Producer
-from claim_check.payloads.compression import _LEVEL, _isal_zlib
+from claim_check.payloads.compression import _LEVEL
 from claim_check.payloads.sections import CHUNK_BYTES
 
 if TYPE_CHECKING:
@@ -85,10 +85,7 @@ def _figure(topic: Topic, row: Row, goal: float | None = None) -> Figure:
 @contextmanager
 def ours(path: str, *, has_isal: bool) -> Iterator[Round]:
     """Provide a round that publishes a file with this library."""
-    if not has_isal:
-        sys.modules["isal"] = None  # type: ignore[assignment]  # makes its import fail
-    elif _isal_zlib() is None:
-        raise BenchmarkError("isal is missing or too old. Fix: run make setup.")
+    choose_compressor(has_isal=has_isal)
     producer = Producer.from_environment()
 
     def publish() -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import pydantic
 
-from benchmarks import child, sales
+from benchmarks import child, sales, sparse_lines
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
 from benchmarks.page_rows import Row, Section, Topic, Unit
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 ROUNDS: Final = 5
 CPU_ROWS: Final = 100_000
+SPARSE_ROWS: Final = 20_000
 MEMORY_ROWS: Final = (50_000, 500_000)
 
 
@@ -42,6 +43,7 @@ _CASES: Final = (
     _Case("dicts without a format", None, is_stated=False, goal=3),
 )
 _ON_PAGE: Final = tuple(case for case in _CASES if case.model == "dataclass")
+_JSON_LINES: Final = Topic(Section.LARGE_PAYLOADS, "`rows()` vs. `json.loads`", "`json.loads`")
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
@@ -65,6 +67,8 @@ def measure(stand: Stand) -> Iterator[Figure]:
         yield figure.on_page(topic, row) if case in _ON_PAGE else figure
 
     yield _json_lines(stand)
+    yield _sparse_lines(stand, "optional keys", is_uppercase=False, goal=7)
+    yield _sparse_lines(stand, "optional keys in another letter case", is_uppercase=True, goal=8.5)
 
     stand.say("memory at ten times the rows")
     few, many = (_run(stand, "peak_of_reading", rows) for rows in MEMORY_ROWS)
@@ -84,7 +88,23 @@ def _json_lines(stand: Stand) -> Figure:
         f"the values without checking them. Each result is the best of {ROUNDS} alternating rounds."
     )
     figure = Figure.at_most("CPU of `rows()` : `json.loads`, dataclasses", round(row.ratio, 2), 5, unit="x", how=how)
-    return figure.on_page(Topic(Section.LARGE_PAYLOADS, "`rows()` vs. `json.loads`", "`json.loads`"), row)
+    return figure.on_page(_JSON_LINES, row)
+
+
+def _sparse_lines(stand: Stand, keys: str, *, is_uppercase: bool, goal: float) -> Figure:
+    stand.say(f"reading JSON Lines with {keys}")
+    path = stand.folder / "sparse.jsonl"
+    sparse_lines.write(path, SPARSE_ROWS, is_uppercase=is_uppercase)
+    task = f"{__name__}:sparse_cpu_seconds"
+    seconds = child.run(task, environment=stand.bare_environment(), path=str(path), is_uppercase=is_uppercase)
+    row = Row(f"CPU time with {keys}", Unit.SECONDS, *seconds)
+    how = (
+        f"The files with optional keys have {SPARSE_ROWS:,} lines. Each of {sparse_lines.OPTIONAL_KEYS} strings and "
+        f"integers appears in {sparse_lines.SHARE_PRESENT:.0%} of the lines, as when an exporter leaves out nulls. The "
+        "other side passes each parsed line straight to the dataclass, and lowercases the keys only if it has to."
+    )
+    figure = Figure.at_most(f"CPU of `rows()` : `json.loads`, {keys}", round(row.ratio, 2), goal, unit="x", how=how)
+    return figure.on_page(_JSON_LINES, row)
 
 
 def cpu_seconds(path: str, rows: int, model: str | None, *, is_stated: bool) -> list[float]:
@@ -108,6 +128,16 @@ def json_cpu_seconds(path: str, rows: int) -> list[float]:
     sales.write_json_lines(Path(path), converted)
     return _best_seconds(
         converted, rows, lambda stream: stream.rows(sale), lambda stream: sales.json_by_hand(stream.open_text(), sale)
+    )
+
+
+def sparse_cpu_seconds(path: str, *, is_uppercase: bool) -> list[float]:
+    """Return the CPU seconds that `rows()` and `json.loads` take to read a file from `sparse_lines.write`."""
+    return _best_seconds(
+        Path(path),
+        SPARSE_ROWS,
+        lambda stream: stream.rows(sparse_lines.Record),
+        lambda stream: sparse_lines.by_hand(stream.open_text(), is_uppercase=is_uppercase),
     )
 
 
