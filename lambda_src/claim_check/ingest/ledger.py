@@ -163,11 +163,8 @@ def unknown_state_of(row: LedgerRow) -> UnsupportedVersion | None:
     return None if row.state in LEDGER_STATES else unknown_state("ledger", row.state)
 
 
-def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_seconds: int) -> Verdict:  # noqa: PLR0911 - one return for each rule
+def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_seconds: int) -> Verdict:
     """Decide how to handle an event, given its object's ledger row.
-
-    If the event is older than ``tombstone_seconds``, a missing row doesn't prove that the object is new, because its
-    tombstone may have expired.
 
     Raises:
         UnsupportedVersion: This release doesn't know the row's state.
@@ -177,24 +174,41 @@ def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_se
     if event.seen is not None:
         same = event.seen.revision == (None if row is None else row.revision)
         return Verdict.READ_BUCKET if same else Verdict.OUTDATED
-    comparison = None if row is None else order(event.sequencer, row.sequencer)
-    if comparison in {0, -1} and row is not None and row.state == "PRESENT" and _may_be_expiry(event):
+    if verdict := _verdict_unless_newer(row, event):
+        return verdict
+    if _can_be_trusted(row, event, now=now, tombstone_seconds=tombstone_seconds):
+        return Verdict.APPLY
+    return Verdict.READ_BUCKET
+
+
+def _verdict_unless_newer(row: LedgerRow | None, event: ObjectEvent) -> Verdict | None:
+    """Return None if the event's sequencer is later than any in the row. Otherwise, return the event's verdict."""
+    if row is None or row.sequencer is None:
+        return Verdict.UNDECIDED if event.sequencer is None else None
+    comparison = order(event.sequencer, row.sequencer)
+    if comparison is None:
+        return Verdict.UNDECIDED
+    if comparison > 0:
+        return None
+    if row.state == "PRESENT" and _may_be_expiry(event):
         return Verdict.PROBABLY_STALE
     if comparison == 0:
         return Verdict.DUPLICATE
-    if row is not None and comparison is not None and comparison < 0:
-        read_by_version = row.exact and row.state == "PRESENT" and row.version_id is not None
-        return Verdict.PROBABLY_STALE if read_by_version else Verdict.STALE
-    if event.sequencer is None:
-        return Verdict.UNDECIDED
-    if row is not None and row.sequencer is not None and comparison is None:
-        return Verdict.UNDECIDED
+    read_by_version = row.exact and row.state == "PRESENT" and row.version_id is not None
+    return Verdict.PROBABLY_STALE if read_by_version else Verdict.STALE
+
+
+def _can_be_trusted(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_seconds: int) -> bool:
+    """Return whether a newer event can be applied without reading the bucket.
+
+    If the event is older than ``tombstone_seconds``, a missing row doesn't prove that the object is new, because its
+    tombstone may have expired.
+    """
     if event.action == "look" or (event.action == "put" and event.version_id is None and event.etag is None):
-        return Verdict.READ_BUCKET
+        return False
     if row is None:
-        known = event.occurred_at is not None and now - event.occurred_at <= tombstone_seconds
-        return Verdict.APPLY if known else Verdict.READ_BUCKET
-    return Verdict.APPLY if row.exact and row.sequencer is not None else Verdict.READ_BUCKET
+        return event.occurred_at is not None and now - event.occurred_at <= tombstone_seconds
+    return row.exact and row.sequencer is not None
 
 
 def _may_be_expiry(event: ObjectEvent) -> bool:
