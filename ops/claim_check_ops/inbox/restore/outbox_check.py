@@ -65,10 +65,12 @@ def compare_with_outboxes(
     missing.records += [row for row in missing.other_records if row.key in unsent]  # or the relay would revive them
     _note_renamed_unprocessed(missing, unstaged)
     reasons = _restaged_differently(unstaged)
-    if fifo:
-        reasons |= _waiting_for_relay(missing, set(reasons), unsent)
+    held_back = _waiting_for_relay(missing, set(reasons), unsent) if fifo else set()
+    to_send_later = held_back - unsent.keys()
+    reasons |= {key: _SEND_LATER if key in to_send_later else _SENT_BY_RELAY for key in held_back}
     left_out = _leave_out(missing, reasons)
-    _note_left_to_relay(missing, left_out, unstaged.renamed, unsent)
+    missing.falls_short |= any(row.key in unstaged.changed or row.key in to_send_later for row in left_out)
+    _note_left_to_relay(missing, left_out, held_back, unstaged.renamed, unsent)
     missing.unstaged = [row for row in missing.rows if row.key in unstaged.absent]
     if left_out and (failed := sum(row.state == "FAILED" for row in unsent.values())):
         terminal.echo(_FAILED_ROWS.format(counted(failed, "message")), err=True)
@@ -85,23 +87,23 @@ def _restaged_differently(unstaged: UnstagedEvents) -> dict[str, str]:
     return renamed | dict.fromkeys(unstaged.changed, ID_REUSED)
 
 
-def _leave_out(missing: MissingEvents, reasons: Mapping[str, str]) -> list[tuple[InboxRow, str]]:
+def _leave_out(missing: MissingEvents, reasons: Mapping[str, str]) -> list[InboxRow]:
     """Move the events that have a reason from ``rows`` to ``left_out``, and return them."""
-    left_out = [(row, reasons[row.key]) for row in missing.rows if row.key in reasons]
+    left_out = [row for row in missing.rows if row.key in reasons]
     missing.rows = [row for row in missing.rows if row.key not in reasons]
-    missing.left_out += left_out
-    missing.falls_short |= any(reason in {ID_REUSED, _SEND_LATER} for _, reason in left_out)
+    missing.left_out += [(row, reasons[row.key]) for row in left_out]
     return left_out
 
 
 def _note_left_to_relay(
     missing: MissingEvents,
-    left_out: Collection[tuple[InboxRow, str]],
+    left_out: Collection[InboxRow],
+    held_back: Collection[str],
     new_ids: Mapping[str, str],
     unsent: Mapping[str, OutboxRow],
 ) -> None:
-    missing.renamed = {new_ids[row.key]: row for row, _ in left_out if row.key in new_ids}
-    missing.waiting = [row for row, reason in left_out if reason == _SEND_LATER or row.key in unsent]
+    missing.renamed = {new_ids[row.key]: row for row in left_out if row.key in new_ids}
+    missing.waiting = [row for row in left_out if row.key in held_back or row.key in unsent]
     missing.waiting += [missing.renamed[row.message_id] for row in unsent.values() if row.message_id in missing.renamed]
 
 
@@ -119,17 +121,15 @@ def _note_renamed_unprocessed(missing: MissingEvents, unstaged: UnstagedEvents) 
             missing.falls_short = True
 
 
-def _waiting_for_relay(
-    missing: MissingEvents, restaged: Collection[str], unsent: Mapping[str, OutboxRow]
-) -> dict[str, str]:
-    """Return the reason, by key, for each missing event that would overtake an event that only the relay sends."""
+def _waiting_for_relay(missing: MissingEvents, restaged: Collection[str], unsent: Mapping[str, OutboxRow]) -> set[str]:
+    """Return the keys of the missing events that would overtake an event that only the relay sends."""
     to_send = {row.key for row in missing.rows if row.key not in restaged and has_message(row)}
     first_staged_at: dict[str | None, float] = {}
     for key, staged in unsent.items():
         if key not in to_send:
             first_staged_at[staged.group_id] = min(staged.staged_at, first_staged_at.get(staged.group_id, math.inf))
     waiting_groups = set()
-    reasons = {}
+    held_back = set()
     for row in missing.rows:
         if row.group_id not in first_staged_at:
             continue
@@ -140,5 +140,5 @@ def _waiting_for_relay(
         if is_later or row.key in restaged:
             waiting_groups.add(row.group_id)
         if row.group_id in waiting_groups and row.key in to_send:
-            reasons[row.key] = _SENT_BY_RELAY if row.key in unsent else _SEND_LATER
-    return reasons
+            held_back.add(row.key)
+    return held_back
