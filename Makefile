@@ -13,6 +13,7 @@ VENV := .venv
 VENV_BENCH := .build/venv-bench
 VENV_DOCS := .build/venv-docs
 VENV_LAMBDA := .build/venv-lambda
+VENV_NEWEST := .build/venv-newest
 LAMBDA_PYTHON := 3.14
 DOCS_TOOLS := .build/docs-tools
 TYPESCRIPT := .build/typescript
@@ -102,6 +103,13 @@ test-slow: ## Run the other tests, such as drills, installs, the browser, and ea
 test-all: style $(VENV_LAMBDA)/.installed ## Like test and test-slow, with every interleaving, history, and mutation, and the asset on Lambda's Python; for nightly runs
 	@CLAIM_CHECK_TEST_ALL=1 $(MAKE) --no-print-directory --jobs 2 types tests PYTEST_OPTIONS="--timeout 1800"
 
+# For nightly runs. The test tools keep their locked versions, so that a failure is one that users would have too.
+.PHONY: test-newest
+test-newest:
+	@$(MAKE) --no-print-directory setup VENV=$(VENV_NEWEST)
+	@$(VENV_NEWEST)/bin/uv pip install --python $(VENV_NEWEST) --upgrade --requirements pyproject.toml --extra cli
+	@$(MAKE) --no-print-directory tests VENV=$(VENV_NEWEST) TEST_FOLDERS="tests/unit tests/contracts"
+
 # Take these from the command line only, so that a variable left in a shell never chooses the account.
 given = $(if $(filter command line,$(origin $(1))),$($(1)))
 
@@ -109,10 +117,12 @@ given = $(if $(filter command line,$(origin $(1))),$($(1)))
 test-aws: setup ## Deploy a small app to your AWS account, test it, and remove it: make test-aws ACCOUNT=123456789012
 	@exec $(BIN)/python -m tests.aws --account "$(call given,ACCOUNT)" --remove "$(call given,REMOVE)"
 
+TEST_FOLDERS := tests
+
 # A separate target, so that the tests can run in parallel with mypy, which uses only one core.
 .PHONY: tests
 tests: setup
-	@$(PYTEST) $(HALF) $(PYTEST_OPTIONS) tests
+	@$(PYTEST) $(HALF) $(PYTEST_OPTIONS) $(TEST_FOLDERS)
 
 .PHONY: test-constructs
 test-constructs: setup ## Run only the constructs' template tests

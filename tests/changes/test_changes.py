@@ -1,4 +1,9 @@
-"""Each change passes the drill by its documented steps, and fails it without them."""
+"""Each change passes the drill by its documented steps, and fails it without them.
+
+The drill takes an app through the steps in ``docs/deploy/change-a-running-pipeline.md`` one resource at a time, with
+traffic, in orders that put each resource as early and as late as it can be. After each deployment, it repeats earlier
+events and files, which must not be applied again. To test another change, add it to ``cases.py``.
+"""
 
 import shutil
 from dataclasses import replace

@@ -1,4 +1,12 @@
-"""Histories: tests in which hours or weeks pass. `tests.support.simulation.account` explains how."""
+"""Histories: tests in which hours or weeks pass. `tests.support.simulation.account` explains how.
+
+Nothing expires on the emulator, so these tests run the real entry points and the CLI on a simulated clock, with the
+settings of a synthesized template. ``tests/support/simulation`` models how AWS expires messages, objects, and rows, and
+its ``invariants.py`` has what every history must satisfy.
+
+``test_deadlines.py`` is a good model for a new history. To run one with ``claim-check:one-message`` too, parametrize
+its ``mode`` fixture with ``MODES``.
+"""
 
 import pytest
 

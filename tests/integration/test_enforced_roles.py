@@ -1,4 +1,8 @@
-"""The application with its roles enforced: it works, it needs every right it has, and it has no other."""
+"""The application with its roles enforced: it works, it needs every right it has, and it has no other.
+
+The tests remove permissions from the roles one at a time, and check that the case that needs each one then fails. They
+also try calls that each role must be denied. ``enforced_roles.md``, beside this file, lists the roles and the cases.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``claim-check plan`` is within 10 % of the requests, write units and bytes that the library really causes."""
+"""``claim-check plan`` is within 10 % of the requests, write units and bytes that the library really causes.
+
+The tests run ten workloads on the emulator, count what each one uses and stores, and compare that with its estimate.
+"""
 
 from __future__ import annotations
 

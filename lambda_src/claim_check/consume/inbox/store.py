@@ -162,7 +162,17 @@ class InboxReader(Protocol):
 
 
 class InboxStore(InboxTable, InboxReader, Protocol):
-    """Everything that consumers and operators need from a database that holds the inbox."""
+    """Everything that consumers and operators need from a database that holds the inbox.
+
+    To support a database other than DynamoDB and PostgreSQL:
+
+    1. Implement this protocol, and `claim_check.outbox.rows.OutboxStore`.
+    2. In ``tests/contracts``, add a fixture to ``test_inbox_table.py``, ``test_inbox_reader.py``, and
+       ``test_outbox_table.py``, and add its name to ``case`` in ``conftest.py``.
+    3. Pass the store to ``die_everywhere`` and ``fail_everywhere`` from ``tests/support/crash_points.py``, as
+       ``tests/faults/test_statement_boundaries.py`` does.
+    4. Open it in `claim_check.aws.wiring`.
+    """
 
     def state_row(self, key: str) -> InboxRow | None:
         """Return a row with only the fields in `claim_check.states.settings.STATE_ATTRIBUTES`, or None."""
