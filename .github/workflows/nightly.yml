@@ -25,3 +25,22 @@ jobs:
           node-version: "24"
           package-manager-cache: false
       - run: make test-all
+
+  # We use internals of psycopg, typer, and botocore, and users install versions that are newer than our lock files.
+  newest-dependencies:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14" # the default Lambda runtime's, because new releases drop old Pythons first
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "24"
+          package-manager-cache: false
+      - name: Run the unit and contract tests with the newest dependencies
+        run: make test-newest

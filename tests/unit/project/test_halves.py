@@ -48,6 +48,13 @@ def test_each_target_selects_from_the_whole_tests_folder(target, selection):
     assert (arguments[arguments.index("-m") + 1] if "-m" in arguments else None) == selection
 
 
+def test_the_nightly_run_tests_the_newest_dependencies_in_a_separate_environment():
+    python, _module, _pytest, *arguments = pytest_command("test-newest")
+    assert python == ".build/venv-newest/bin/python"
+    assert arguments[-2:] == ["tests/unit", "tests/contracts"]
+    assert "run: make test-newest" in (ROOT / ".github" / "workflows" / "nightly.yml").read_text(encoding="utf-8")
+
+
 def test_each_slow_folder_exists():
     assert [folder for folder in SLOW_FOLDERS if not (ROOT / "tests" / folder).is_dir()] == []
 
