@@ -31,6 +31,7 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local import server as emulator_process
 from claim_check_ops.local.isolation import replace_environment
 from tests.support.caller import neutral
+from tests.support.cdk_output import CdkOutput
 from tests.support.effort import EVERYTHING, effort
 from tests.support.halves import Halves
 from tests.support.worker_world import PATIENCE_SECONDS
@@ -45,9 +46,10 @@ os.environ["CDK_VALIDATION"] = "false"  # seconds in each process that synthesiz
 # A deployment finds the Lambda asset where it was built. Hundreds of apps need no copy of it.
 os.environ["CDK_CONTEXT_JSON"] = '{"aws:cdk:disable-asset-staging": true}'
 os.environ["UV_PYTHON_DOWNLOADS"] = "never"  # one test allows it, from a folder
+_PLUGINS: list[object] = [Halves()]
 if "PYTEST_XDIST_WORKER" in os.environ:
     if os.name == "posix":
-        os.environ["JSII_NODE"] = str(Path(__file__).parent / "support" / "jsii_node.sh")
+        _PLUGINS.append(CdkOutput())  # now, because the conftest.py of a folder may start the CDK
 else:
     signal.signal(signal.SIGINT, signal.default_int_handler)  # `make test &` ignores it, and children would, too
     # Child processes leave files behind, such as the output of each CDK app. They are removed with this folder.
@@ -88,7 +90,8 @@ OnceForAll = Callable[[str, Callable[[Path], object]], Path]
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(Halves())
+    for plugin in _PLUGINS:
+        config.pluginmanager.register(plugin)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:

@@ -4,6 +4,12 @@
 #
 # jsii passes an option of Node.js and the path of bin/jsii-runtime.js. Its kernel, lib/program.js, reads and writes
 # descriptor 3. Here it gets Python's two pipes instead, and whatever it prints goes to standard error.
+#
+# For a test process, standard error is the file that cdk_output.py has created.
+output="$TMPDIR/cdk-output-$PPID"
+if [ -f "$output" ]; then
+  exec 2>>"$output"
+fi
 exec node "$1" --preserve-symlinks --eval '
 const fs = require("fs");
 const { readSync, writeSync } = fs;
