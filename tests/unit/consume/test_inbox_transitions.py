@@ -149,6 +149,17 @@ TRANSITIONS = {
         NOTED | {"state": "DEAD_LETTERED", "lease_until": 0, "attempts": 0},
         guards_lease=True,
     ),
+    **{
+        f"delete one that SQS has moved while {state} with {code}": Transition(
+            mark_deleted,
+            row_of(state, last_code=code, lease_until=START, attempts_spent=0, ttl=7),
+            NOTED
+            | {"state": "DEAD_LETTERED", "lease_until": 0, "attempts": 0, "attempts_spent": 2}
+            | {"ttl": int(START) + DAY_SECONDS},
+            guards_lease=True,
+        )
+        for state, code in [("FAILED", "Bad"), ("DEAD_LETTERING", "Bad"), ("IN_PROGRESS", RERUN)]
+    },
 }
 
 
@@ -196,10 +207,10 @@ def test_a_transition_raises_lost_lease_if_the_row_is_gone_or_has_another_owner(
 
 @pytest.mark.parametrize(
     "changes",
-    [{"state": "COMPLETED"}, {"fingerprint": "f"}, {"message_id": "m-1"}, {"lease_until": START + 1}],
-    ids=["completed", "no load", "no file", "leased"],
+    [{"state": "COMPLETED"}, {"state": "FAILED", "last_code": RERUN}, {"state": "PARKED"}, {"lease_until": START + 1}],
+    ids=["completed", "reopened", "unknown state", "leased"],
 )
-def test_a_completed_or_leased_inbox_row_cannot_be_marked_as_deleted(world, changes):
+def test_only_an_idle_unfinished_row_is_marked_as_deleted(world, changes):
     row = store(world, replace(TRANSITIONS["delete one that SQS has moved"].before, **changes))
     mark_deleted(world.inbox(), row)
     assert world.table.rows == {row.key: row}

@@ -39,8 +39,10 @@ from claim_check.consume.inbox.rows import (
     REPLACING,
     RERUN,
     SKIPPED,
+    UNFINISHED,
     InboxRow,
     Position,
+    can_be_rerun,
     is_erased,
     is_of_file,
     linked_id,
@@ -570,15 +572,20 @@ class Inbox:
         of a partly committed load is kept because, without the saved position, the committed items would be applied
         again. The row of a file that was uploaded to a watched S3 prefix is kept because ``catch-up`` would otherwise
         conclude that the file was never received.
+
+        A row isn't marked if it's completed, leased, reopened for a rerun, or in an unknown state.
         """
         now = self._runtime.now()
         expires = row.ttl if row.position.loops or is_of_file(row) else int(now) + DAY_SECONDS
         deleted = dataclasses.replace(without_copy(row), last_code=DELETED, last_message=note, ttl=expires)
         if row.state == "DEAD_LETTERED":
             self._table.replace(deleted, guard=_guard(row, row.state))
-        elif row.state != "COMPLETED" and row.position.loops and is_of_file(row) and row.lease_until <= now:
-            # SQS moved the message to the DLQ itself. The row must still show that the load was abandoned.
-            moved = dataclasses.replace(deleted, state="DEAD_LETTERED", lease_until=0.0, attempts=0)
+        elif row.state in UNFINISHED and not can_be_rerun(row) and row.lease_until <= now:
+            # SQS moved the message to the DLQ itself. The row must still show that the event was abandoned.
+            spent = max(row.attempts, row.attempts_spent)
+            moved = dataclasses.replace(
+                deleted, state="DEAD_LETTERED", lease_until=0.0, attempts=0, attempts_spent=spent
+            )
             self._table.replace(moved, guard=_guard(row, row.state, with_lease=True))
         elif row.state == "DEAD_LETTERING" and row.message is not None:
             self._table.replace(without_copy(row), guard=_guard(row, row.state))
