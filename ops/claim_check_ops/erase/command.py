@@ -71,6 +71,8 @@ def erase(
       and run the command again. If such a function is outside --stack, the command only warns you that the payloads it
       shares with the stack aren't protected.
     - With --stack, the data of nested stacks. They don't change the exit code. Run the command for each of them.
+    - With --stack, an archive whose consumer and DlqMonitor are in different stacks. It doesn't change the exit code.
+      Run the command without --stack.
 
     Erasing a whole tenant scans the inbox and outbox tables, and the command prints how many read request units the
     scans take. For a pipeline with `on_poison="block"`, the command scans the inbox once more, even with --id, to find

@@ -83,6 +83,7 @@ class Erasure:
         self._left_to_others = report.not_deleted if other_functions is None else report.not_reached
         report.not_deleted += [f"any data of {one.name}. {why_unreadable(one)}" for one in self._unreadable]
         report.not_reached += senders_locations(self._consumers, report.tenant_id)
+        report.not_reached += _archives_across_stacks(functions, other_functions or ())
 
     def stores(self) -> Iterator[Store]:
         """Yield the stores that the functions use, in the order in which their data must be deleted."""
@@ -310,6 +311,27 @@ class Erasure:
                 if not self._report.dry_run:
                     pool.start(delete, batch, wait=True)()
                 yield len(batch)
+
+
+def _archives_across_stacks(selected: Sequence[Deployment], others: Sequence[Deployment]) -> list[str]:
+    """Return a report line for each archive that is left because only its consumer or only its monitor is selected."""
+    erased = _archives(consumers=selected, monitors=selected)
+    split = _archives(consumers=selected, monitors=others) | _archives(consumers=others, monitors=selected)
+    return [
+        f"the archived messages of {consumer} in {bucket}, because the consumer and its DlqMonitor are in different "
+        "stacks. Fix: run this command without --stack, which covers every stack"
+        for consumer, bucket in sorted(split - erased)
+    ]
+
+
+def _archives(*, consumers: Sequence[Deployment], monitors: Sequence[Deployment]) -> set[tuple[str, str]]:
+    """Return the name and archive bucket of each of these consumers whose messages one of these monitors archives."""
+    pairs = product(settings_of(ConsumerSettings, consumers), settings_of(DeadLetterSettings, monitors))
+    return {
+        (consumer.consumer, monitor.archive_bucket)
+        for consumer, monitor in pairs
+        if monitor.archive_bucket and monitor.dlq_url == consumer.dlq_url
+    }
 
 
 def _key_with_owner(row: InboxRow | OutboxRow) -> str:
