@@ -110,8 +110,8 @@ class Selection:
         return _among(tenant, self.tenants) and _among(event_type, self.types)
 
     def matches(self, message: DeadLetteredMessage, *, now: float) -> bool:
-        """Return whether a dead-lettered message is selected."""
-        age = now - message.dead_lettered_at
+        """Return whether a dead-lettered message is selected. Pass the same ``now`` for every message of a run."""
+        age = now - message.arrived_at
         return (
             message.origin != "other"
             and _among(message.known_tenant, self.tenants)
@@ -127,8 +127,8 @@ class Selection:
 
     def _is_recent(self, message: DeadLetteredMessage, now: float) -> bool:
         if isinstance(self.newer_than, datetime):
-            return message.dead_lettered_at >= self.newer_than.timestamp()
-        return self.newer_than is None or now - message.dead_lettered_at <= self.newer_than
+            return message.arrived_at >= self.newer_than.timestamp()
+        return self.newer_than is None or now - message.arrived_at <= self.newer_than
 
     @property
     def can_be_ambiguous(self) -> bool:

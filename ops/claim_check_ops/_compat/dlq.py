@@ -59,8 +59,8 @@ def check(
     )
     with _exit_codes():
         dlq = find_dlq(function, consumer, dlq_url, archive_bucket, archive=archive)
-        sample = dlq.sample(None if everything else limit, bodies=False)
         now = dlq.runtime.now()
+        sample = dlq.sample(None if everything else limit, bodies=False)
         messages = [message for message in sample.messages if selection.matches(message, now=now)]
         checks = dlq.inspector.check_payloads(messages)
     rows = [_checked(message, payload, dlq) for message, payload in zip(messages, checks, strict=True)]

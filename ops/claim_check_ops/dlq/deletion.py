@@ -13,7 +13,8 @@ from typing import Final
 
 from botocore.exceptions import ClientError
 
-from claim_check.consume.inbox.rows import is_dead_letter
+from claim_check.consume.inbox.message_copies import without_copy
+from claim_check.consume.inbox.rows import InboxRow, is_dead_letter, is_deleted
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ClaimCheckError, ErrorCode
@@ -32,14 +33,22 @@ LEFT_IN_INBOX: Final = (
     "Warning: The inbox could not be updated, so it keeps a copy of what you deleted until its rows expire. "
     "To remove a copy sooner, run `claim-check erase` with --id. To prevent this, get InboxTable.grant_rerun."
 )
+_NOT_MARKED: Final = (
+    "Warning: The inbox could not be updated, so the events that you deleted keep their state until their rows expire. "
+    "To prevent this, get InboxTable.grant_rerun."
+)
+_GIVEN_UP: Final = ("DEAD_LETTERING", "DEAD_LETTERED")
+_NO_WRITE_ACCESS: Final = ("AccessDenied", "InsufficientPrivilege", "ReadOnlySqlTransaction")
+"""DynamoDB's and PostgreSQL's codes for a denied write. The stores raise the same class of error as in an outage."""
 
 
-def only_in_inbox(dlq: DeadLetterQueue, selection: Selection, sample: Sample) -> list[DeadLetteredMessage]:
+def only_in_inbox(
+    dlq: DeadLetterQueue, selection: Selection, sample: Sample, *, now: float
+) -> list[DeadLetteredMessage]:
     """Find the messages named by ``--id`` that survive only as copies in the inbox, and return those copies.
 
     These messages are no longer in the dead-letter queue or its archive.
     """
-    now = dlq.runtime.now()
     found = {identity for message in sample.messages if selection.matches(message, now=now) for identity in message.ids}
     named = Selection(ids=selection.ids_not_among(found))
     if not named.ids or sample.unseen or dlq.ingest or dlq.source_queue or dlq.url != dlq.settings.dlq_url:
@@ -61,23 +70,48 @@ class Deletion:
     Attributes:
         copies: The backup file, which also records who deleted each message, and why.
         refused: The IDs of the messages that couldn't be deleted.
-        left_in_inbox: Whether an inbox row may still have the copy of a deleted message.
+        inbox_failure: Why the inbox couldn't be updated, unless the operator just lacks the optional write access.
     """
 
-    def __init__(self, dlq: DeadLetterQueue, selection: Selection, note: str) -> None:
+    def __init__(self, dlq: DeadLetterQueue, selection: Selection, note: str, *, now: float) -> None:
         """Choose a name for the backup file. The file isn't created until there is a message to write."""
         self._selection = selection
         self._record = {"deletedBy": operator(), "note": note}
         self._note = printable("deleted by {deletedBy}: {note}".format_map(self._record))
         self._dlq = dlq
-        self.now = dlq.runtime.now()
+        self.now = now
         self.copies = Path(f"deleted-{queue_name(dlq.url)}-{secrets.token_hex(4)}.jsonl")
         self.refused: set[str] = set()
-        self.left_in_inbox = False
+        self.inbox_failure: str | None = None
+        self._is_denied = False
+        self._left_copies = False
+        self._rows_as_found: dict[str, InboxRow] = {}
+
+    @property
+    def warning(self) -> str | None:
+        """What to tell the operator if the inbox couldn't be updated."""
+        if self.inbox_failure:
+            return (
+                f"Warning: The inbox could not be updated ({self.inbox_failure}), so it may keep the state and a copy "
+                "of what you deleted until its rows expire. To remove a copy sooner, run `claim-check dlq delete` with "
+                "its event ID as --id."
+            )
+        if self._is_denied:
+            return LEFT_IN_INBOX if self._left_copies else _NOT_MARKED
+        return None
+
+    def as_found(self, message: DeadLetteredMessage) -> DeadLetteredMessage:
+        """Return a message with its inbox row as it was before this run marked the row as deleted.
+
+        Marking overwrites the reason and the error, by which the event's other messages are still to be selected.
+        """
+        if message.row is None or not is_deleted(message.row):
+            return message
+        return replace(message, row=self._rows_as_found.get(message.row.key, message.row))
 
     def visit(self, source: Source, messages: Sequence[DeadLetteredMessage]) -> None:
         """Back up and then delete the messages in this batch that match the operator's filters."""
-        messages = [message for message in messages if self._selection.matches(message, now=self.now)]
+        messages = [message for message in messages if self._selection.matches(self.as_found(message), now=self.now)]
         selected = [message.delivery for message in messages]
         readable = [
             delivery for delivery in selected if not isinstance(delivery, UnreadableDelivery)
@@ -89,8 +123,8 @@ class Deletion:
         deleted = [message for message in messages if message.id not in self.refused]
         try:
             self._close_rows(deleted)
-        except ClaimCheckError:  # permission to write to the inbox is optional
-            self.left_in_inbox |= any(message.row and message.row.message for message in deleted)
+        except ClaimCheckError as error:
+            self._note_inbox_error(error, deleted)
 
     def remove_from_inbox(self, messages: Sequence[DeadLetteredMessage]) -> None:
         """Back up and delete messages that exist only as copies in the inbox, if they match the operator's filters."""
@@ -99,9 +133,16 @@ class Deletion:
                 self._back_up([message.delivery])
                 try:
                     self._dlq.inbox_changes.mark_deleted(message.row, note=self._note)
-                except ClaimCheckError:
+                except ClaimCheckError as error:
                     self.refused.add(message.id)
-                    self.left_in_inbox = True
+                    self._note_inbox_error(error, [message])
+
+    def _note_inbox_error(self, error: ClaimCheckError, messages: Sequence[DeadLetteredMessage]) -> None:
+        if any(code in str(error) for code in _NO_WRITE_ACCESS):
+            self._is_denied = True
+            self._left_copies |= any(message.row and message.row.message for message in messages)
+        else:
+            self.inbox_failure = str(error)
 
     def _back_up(self, readable: Sequence[Delivery]) -> None:
         if readable:
@@ -118,10 +159,15 @@ class Deletion:
         A row is left alone if it records a different SQS message.
         """
         settings = self._dlq.settings
-        ids = {original_message_id(message.delivery) for message in messages}
+        deleted_ids = {message.id for message in messages}
+        original_ids = {original_message_id(message.delivery) for message in messages}
+        ids = deleted_ids | original_ids
         rows = [message.row for message in messages if message.row]
-        rows += self._dlq.inbox.rows([key for identity in ids for key in dead_letter_keys(identity)]).values()
+        rows += self._dlq.inbox.rows([key for identity in original_ids for key in dead_letter_keys(identity)]).values()
         own = [row for row in rows if row.sqs_message_id in ids and row.consumer == settings.consumer]
+        if settings.dlq_url is None:  # the consumer may be retrying the original of a copy: see `Inbox.reopen`
+            own = [row for row in own if row.sqs_message_id in deleted_ids or row.state in _GIVEN_UP]
+        self._rows_as_found |= {row.key: without_copy(row) for row in own if not is_deleted(row)}
         inbox = self._dlq.inbox_changes
         with ParallelCalls(PARALLEL) as pool:
             pool.start(lambda row: inbox.mark_deleted(row, note=self._note), own, wait=True)()

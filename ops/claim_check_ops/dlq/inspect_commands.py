@@ -103,7 +103,8 @@ def list_(
     since been completed is obsolete, so a redrive deletes it without sending it.
 
     If SQS itself dead-lettered a message, the reason comes from the inbox. The reason is `Untraced` if the inbox has no
-    record of the message.
+    record of the message. Its age counts from its last attempt if the inbox still has that time, and otherwise from
+    when it was sent.
 
     Redrive a message before its deadline, which is when it's deleted from the dead-letter queue or the archive, or
     becomes too old for a redrive. In the JSON, `redriveLeftDays` counts down to that deadline, whereas
@@ -135,13 +136,14 @@ def list_(
     with open_dlq(
         function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
     ) as dlq:
+        began_at = dlq.runtime.now()
         by_cause = views.Groups(dlq, reveal=reveal)
         rows = []
         claims = []
         seen_ids: set[str] = set()
 
         def count(message: DeadLetteredMessage) -> None:
-            if not selection.matches(message, now=dlq.runtime.now()):
+            if not selection.matches(message, now=began_at):
                 return
             seen_ids.update(message.ids.intersection(selection.ids))
             by_cause.add(message)

@@ -138,6 +138,7 @@ def unambiguous(
     dlq: DeadLetterQueue,
     selection: Selection,
     *,
+    now: float,
     further: Callable[[Sample], Iterable[DeadLetteredMessage]] = lambda _: (),
 ) -> Selection:
     """Before anything is changed, check that ``--id`` values given without ``--tenant`` aren't ambiguous.
@@ -149,18 +150,20 @@ def unambiguous(
         return selection
     sample = receive_sample(dlq, None, bodies=False)
     sample.messages += further(sample)
-    selected = checked_selection(dlq, sample, selection)
+    selected = checked_selection(dlq, sample, selection, now)
     return replace(selection, sqs_ids={message.id for message in selected} or selection.ids)
 
 
-def checked_selection(dlq: DeadLetterQueue, sample: Sample, selection: Selection) -> list[DeadLetteredMessage]:
+def checked_selection(
+    dlq: DeadLetterQueue, sample: Sample, selection: Selection, now: float
+) -> list[DeadLetteredMessage]:
     """Return the messages in a sample that match the selection, and warn if another tenant uses a selected ID.
 
     Raises:
         InvalidSetting: Another tenant has a dead-lettered event with the same ID, and the sample is incomplete. The
             operator may have meant that tenant's message.
     """
-    selected = selected_messages(sample, selection, dlq.runtime.now())
+    selected = selected_messages(sample, selection, now)
     if selection.can_be_ambiguous:
         check_other_tenants(dlq, list(selection.ids), selected, unseen=sample.unseen)
     return selected

@@ -30,7 +30,7 @@ from claim_check_ops.dlq.bodies import without_body
 from claim_check_ops.dlq.order import GROUP_WAITS
 from claim_check_ops.dlq.pace import Limit, Pace, calls
 from claim_check_ops.dlq.planner import ROW_EXPIRED
-from claim_check_ops.dlq.queue import is_at_limit
+from claim_check_ops.dlq.queue import ArchiveSource, is_at_limit
 from claim_check_ops.dlq.report import Moved, Report, Stayed
 from claim_check_ops.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.selection import Selection
@@ -96,13 +96,15 @@ class Redrive:
         options: RedriveOptions,
         *,
         run: str,
+        began_at: float | None = None,
         on_progress: OnProgress = lambda *_: None,
         heartbeat: Callable[[Report], object] = lambda _: None,
     ) -> None:
         """Prepare a redrive with the ID ``run``.
 
         The redrive skips messages that are dead-lettered while it runs, with a five-minute allowance for clock skew.
-        ``heartbeat`` is called between steps, and may raise `Stopped`.
+        ``heartbeat`` is called between steps, and may raise `Stopped`. The selection's ages count from ``began_at``,
+        which defaults to now.
         """
         self._heartbeat = heartbeat
         self._dlq = dlq
@@ -110,11 +112,14 @@ class Redrive:
         self._options = options
         self._on_progress = on_progress
         self._runtime = dlq.runtime
-        self._until = dlq.runtime.now() + _CLOCKS_DIFFER_SECONDS
+        self._began_at = dlq.runtime.now() if began_at is None else began_at
         self._pace = Pace(options.limit)
         self._report = Report(run=run)
         self._copies: dict[str, Moved] = {}
-        self._sent: set[str] = set()
+        self._handled: set[str] = set()  # messages that were sent or are obsolete
+        self._archived: set[str] = set()
+        self._left_in_both = 0
+        self._not_deleted_earlier: set[str] = set()
         self._canary_due = options.canary_seconds is not None
         self._checked_at = dlq.runtime.monotonic()
         self._first_sent_at: float | None = None
@@ -149,6 +154,7 @@ class Redrive:
 
     def _drain(self, source: Source) -> None:
         self._source = source
+        self._not_deleted_earlier = set(self._report.not_deleted)
         left_before = self._left()
         self._not_received = self._dlq.count(source)
         with closing(self._dlq.ahead(source, self._windows(source))) as coming:
@@ -164,7 +170,8 @@ class Redrive:
     def _left(self) -> int:
         """Return the number of messages that were read but remain in their source."""
         report = self._report
-        return len(report.stayed) + len(report.not_deleted) + report.not_selected.total() + report.other_queues.total()
+        skipped = report.not_selected.total() + report.other_queues.total() + self._left_in_both
+        return len(report.stayed) + len(report.not_deleted) + skipped
 
     def _windows(self, source: Source) -> Generator[list[Planned], None, None]:
         while deliveries := source.take(WINDOW):
@@ -181,15 +188,23 @@ class Redrive:
             self._report.came_back += 1
             self._stay(message, "CameBack", "its copy was dead-lettered again")
             return False
-        if message.id in self._sent:  # it was also in the archive, or couldn't be deleted
+        if message.id in self._handled:  # it was also in the archive, or couldn't be deleted
             return True
+        if message.source == ArchiveSource.name:
+            self._archived.add(message.id)
+        elif message.id in self._archived:  # it was left in the archive, and is already in the report
+            self._left_in_both += 1
+            return False
+        return self._passes_filters(message)
+
+    def _passes_filters(self, message: DeadLetteredMessage) -> bool:
         if message.origin == "other":
             self._report.other_queues[message.source_queue or "-"] += 1
             return False
-        if not self._options.selection.matches(message, now=self._runtime.now()):
+        if not self._options.selection.matches(message, now=self._began_at):
             self._report.not_selected[message.kind] += 1
             return False
-        if message.dead_lettered_at > self._until:
+        if message.dead_lettered_at > self._began_at + _CLOCKS_DIFFER_SECONDS:
             self._stay(message, "DeadLetteredMeanwhile", "it was dead-lettered after this redrive began")
             return False
         return True
@@ -197,13 +212,14 @@ class Redrive:
     def _process(self, window: Sequence[Planned]) -> None:
         options = self._options
         report = self._report
-        self._delete([step.message for step in window if step.message.id in self._sent])
-        new = [step for step in window if step.message.id not in self._sent]
+        self._delete([step.message for step in window if step.message.id in self._handled])
+        new = [step for step in window if step.message.id not in self._handled]
         done = [step for step in new if step.action == "done"]
         if keeps_completed.get():
             report.stayed += [Stayed(without_body(step.message), step.code, step.text) for step in done]
         else:
             report.completed += self._delete([step.message for step in done])
+            self._handled.update(step.message.id for step in done)
         to_send = [step for step in new if step.action != "done" and self._can_be_sent(step)]
         if options.max_messages is not None:
             allowed = options.max_messages - len(report.moved)
@@ -214,6 +230,7 @@ class Redrive:
             canary = _most_frequent(to_send, ordered=self._source.ordered)
             to_send.remove(canary)
             self._send_canary(canary)
+            self._show("sent")
         by_queue: dict[str, list[Planned]] = {}
         for step in to_send:
             by_queue.setdefault(_queue(step).url, []).append(step)
@@ -288,10 +305,10 @@ class Redrive:
         rejection. In that case, the wait is limited to ``settle_seconds``, and a timeout isn't an error.
         """
         self._canary_due = False
-        self._show("canary")
         copies = self._send([step])
         if not copies:
             raise Stopped("the canary could not be sent")
+        self._show("waiting for the first message to finish")
         copy = copies[0]
         name = f"the canary, {copy.message_id or copy.sqs_message_id} (its copy is {copy.copy_sqs_message_id}),"
         seconds = self._options.canary_seconds or 0.0
@@ -372,7 +389,7 @@ class Redrive:
             moved.append(copy)
             deletable.append(message)
         if moved:
-            self._sent |= {copy.sqs_message_id for copy in moved}
+            self._handled |= {copy.sqs_message_id for copy in moved}
             self._copies |= {copy.copy_sqs_message_id: copy for copy in moved}
             self._report.moved += moved
             self._delete(deletable)
@@ -408,7 +425,7 @@ class Redrive:
             return []
         refused = set(self._source.remove([message.delivery for message in messages]))
         deleted = [message.id for message in messages if message.id not in refused]
-        self._report.not_deleted = (self._report.not_deleted | refused) - set(deleted)
+        self._report.not_deleted = self._not_deleted_earlier | ((self._report.not_deleted | refused) - set(deleted))
         return deleted
 
     # --- Checking copies --------------------------------------------------------------------------------------------

@@ -129,6 +129,11 @@ def redrive(
     redrive for five more minutes. The messages that it was holding also stay hidden for five minutes, during which
     another redrive can't receive them.
 
+    --older-than and --since count back from the start of the command. SQS doesn't record when it moves a message to a
+    standard dead-letter queue, so such a message is dated by its last attempt. It's dated by when it was sent if the
+    inbox has no attempt for it, or if its event has since been completed, rerun, replaced, or received in another
+    message. It can then count as old even though it has just arrived.
+
     If the filters match nothing, the command lists the values that do exist, and exits with a usage error. An --id that
     several tenants use is also a usage error, unless you add --tenant.
 
@@ -157,20 +162,23 @@ def redrive(
     with open_dlq(
         function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
     ) as named_dlq:
+        began_at = named_dlq.runtime.now()
         dlq = named_dlq if check_role else replace(named_dlq, role=ConsumerRole())
         planner = _RecordingPlanner(dlq, selection, to=to)
         if dlq.ingest is not None:  # outcomes are read from an inbox
             options = replace(options, canary_seconds=None, settle_seconds=0.0)
         run = secrets.token_hex(6)
         if dry_run:
-            _plan(dlq, planner, options, as_json=as_json)
+            _plan(dlq, planner, options, now=began_at, as_json=as_json)
         else:
-            options = replace(options, selection=unambiguous(dlq, selection))
+            options = replace(options, selection=unambiguous(dlq, selection, now=began_at))
             with (
                 progress_bar(min(planner.queue.total, limit or planner.queue.total)) as on_progress,
                 closing(Announcement(dlq, run)) as tag,
             ):
-                report = Redrive(dlq, planner, options, run=run, on_progress=on_progress, heartbeat=tag.beat).run()
+                report = Redrive(
+                    dlq, planner, options, run=run, began_at=began_at, on_progress=on_progress, heartbeat=tag.beat
+                ).run()
             if report.not_selected and report.did_nothing:
                 raise no_match(selection, report.not_selected, unseen=report.unseen, at_limit=report.at_limit)
             read_all = report.stopped is None and len(report.moved) != limit
@@ -218,9 +226,9 @@ class _RecordingPlanner(RedrivePlanner):
         return planned
 
 
-def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, as_json: bool) -> None:
-    sample, steps = _read_enough(dlq, planner, options)
-    selected = checked_selection(dlq, sample, options.selection)
+def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, now: float, as_json: bool) -> None:
+    sample, steps = _read_enough(dlq, planner, options, now)
+    selected = checked_selection(dlq, sample, options.selection, now)
     planned = with_waiting_groups(steps or planner.plan(selected), fifo=planner.queue.fifo)
     within_limit = _first(planned, options.max_messages)
     document = views.plan(within_limit, options.limit)
@@ -238,7 +246,7 @@ def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions
 
 
 def _read_enough(
-    dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions
+    dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, now: float
 ) -> tuple[Sample, list[Planned]]:
     """Read until ``--limit`` messages can be sent, as the redrive does. Also return any plan that this required."""
     limit = options.max_messages
@@ -248,9 +256,7 @@ def _read_enough(
 
     def has_enough(_: object, messages: Sequence[DeadLetteredMessage]) -> bool:
         new = (message for message in messages if message.id not in steps)  # one can be both archived and queued
-        selected = [
-            without_body(message) for message in new if options.selection.matches(message, now=dlq.runtime.now())
-        ]
+        selected = [without_body(message) for message in new if options.selection.matches(message, now=now)]
         steps.update((step.message.id, step) for step in planner.plan(selected))
         if len(steps) < limit:
             return False

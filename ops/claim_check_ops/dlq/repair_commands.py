@@ -17,7 +17,7 @@ from rich.table import Table
 from claim_check_ops import terminal
 from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq import views
-from claim_check_ops.dlq.deletion import LEFT_IN_INBOX, Deletion, only_in_inbox
+from claim_check_ops.dlq.deletion import Deletion, only_in_inbox
 from claim_check_ops.dlq.invocation import (
     Identity,
     checked_selection,
@@ -193,6 +193,11 @@ def delete(
     expire. If you have write access to the inbox, each message's row records the text of --note and expires after a
     day. The row of a partial load, or of a file uploaded to a load_from location, keeps its original expiry time.
 
+    --older-than and --since count back from the start of the command. SQS doesn't record when it moves a message to a
+    standard dead-letter queue, so such a message is dated by its last attempt. It's dated by when it was sent if the
+    inbox has no attempt for it, or if its event has since been completed, rerun, replaced, or received in another
+    message. It can then count as old even though it has just arrived.
+
     If a message has expired or was purged, name it with --id to delete the copy in its inbox row.
 
     Deleting a message doesn't undo the items that tx.load has committed, so sending the file again as a new event would
@@ -217,17 +222,22 @@ def delete(
     with open_dlq(
         function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
     ) as dlq:
+        began_at = dlq.runtime.now()
         # With --no-archive, a message that seems to have expired could still be archived.
-        find_expired = partial(only_in_inbox, dlq, selection if archive else Selection())
-        exact = selection if dry_run else unambiguous(dlq, selection, further=find_expired)
-        deletion = Deletion(dlq, exact, note)
+        find_expired = partial(only_in_inbox, dlq, selection if archive else Selection(), now=began_at)
+        exact = selection if dry_run else unambiguous(dlq, selection, now=began_at, further=find_expired)
+        deletion = Deletion(dlq, exact, note, now=began_at)
         with _naming_backup_if_interrupted(deletion):
             sample = receive_sample(dlq, None, visit=None if dry_run else deletion.visit, bodies=False)
+            sample.messages = list(map(deletion.as_found, sample.messages))
             expired = find_expired(sample)
             sample.messages += expired
             if not dry_run:
                 deletion.remove_from_inbox(expired)
-        selected = checked_selection(dlq, sample, exact) if dry_run else selected_messages(sample, exact, deletion.now)
+        if dry_run:
+            selected = checked_selection(dlq, sample, exact, began_at)
+        else:
+            selected = selected_messages(sample, exact, began_at)
         selected_ids = [message.id for message in selected]
 
         unmatched = report_unmatched(selection, ids_of(selected), is_partial=sample.is_partial)
@@ -244,10 +254,10 @@ def delete(
             parts = [*_describe_selected(dlq, selected), *parts, _outcome(deletion, len(selected), dry_run=dry_run)]
         terminal.show(document, *parts, as_json=as_json)
         warn_of_unseen(sample, as_json=as_json)
-        if deletion.left_in_inbox:
-            terminal.echo(LEFT_IN_INBOX, err=True)
+        if deletion.warning:
+            terminal.echo(deletion.warning, err=True)
         failed = deletion.refused or unmatched or _may_have_missed(sample, selection, selected_ids)
-        exit_if_incomplete(sample, failed=bool(failed))
+        exit_if_incomplete(sample, failed=bool(failed or deletion.inbox_failure))
 
 
 @contextmanager

@@ -118,7 +118,7 @@ class Groups:
     def add(self, message: DeadLetteredMessage) -> None:
         """Add a message to the group for its cause."""
         group = self._groups[message.cause]
-        at = message.dead_lettered_at
+        at = message.arrived_at
         group.error = common_text(group.error, message.error) if group.examples else message.error
         if len(group.examples) < _EXAMPLES:
             group.examples.append(message)
@@ -374,7 +374,7 @@ def message_document(
         "movedBySqs": message.dead_lettered is None,
         "redriveRound": message.delivery.redrive_round,
         "payloadBytes": message.payload_bytes,
-        "ageSeconds": round(now - message.dead_lettered_at, 3),
+        "ageSeconds": round(now - message.arrived_at, 3),
         "retentionLeftDays": _days(message.expires_at(retention_seconds), now),
         "redriveLeftDays": _days(deadline, now),
     }
@@ -472,8 +472,10 @@ def summary_table(
     ``is_missing`` says whether the payload is missing from S3.
     """
     envelope = message.envelope
-    when = f"{iso(message.dead_lettered_at)}, {format_duration(now - message.dead_lettered_at)} ago"
-    if message.dead_lettered is None:
+    when = f"{iso(message.arrived_at)}, {format_duration(now - message.arrived_at)} ago"
+    if message.arrived_at > message.dead_lettered_at:
+        when = f"not by the consumer; the last attempt was at {when}"
+    elif message.dead_lettered is None:
         when = f"not by the consumer; the message was sent at {when}"
     left = (deadline or now) - now
     facts: dict[str, object] = {

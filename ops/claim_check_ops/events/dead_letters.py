@@ -12,7 +12,7 @@ from claim_check import object_keys, tables
 from claim_check.aws.failures import key_fix
 from claim_check.consume.acceptance import read
 from claim_check.consume.inbox import is_paused, last_reason
-from claim_check.consume.inbox.rows import replaced_key
+from claim_check.consume.inbox.rows import REPLACING, can_be_rerun, replaced_key
 from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.dead_letters.messages import DeadLetterReason, dead_letter_reason
 from claim_check.errors import AccessDenied, ErrorCode, PermanentError, Unavailable, UntrustedReference
@@ -233,6 +233,17 @@ class DeadLetteredMessage:
         If SQS moved the message there, this is the time when it was originally sent.
         """
         return self.delivery.sent_at
+
+    @property
+    def arrived_at(self) -> float:
+        """The time that filters and lists use. For a message that SQS moved, it's the last attempt, if that is known.
+
+        Deadlines need `dead_lettered_at` instead, because SQS counts a message's retention from that time.
+        """
+        row = self.row
+        if row is None or row.sqs_message_id != self.id or can_be_rerun(row) or row.owner.startswith(REPLACING):
+            return self.dead_lettered_at  # the row's last change wasn't a failed attempt at this message
+        return max(self.dead_lettered_at, row.updated_at)
 
     def expires_at(self, retention_seconds: float) -> float | None:
         """Return the event's publication time plus ``retention_seconds``, in epoch seconds.

@@ -13,7 +13,7 @@ from claim_check.aws import wiring
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.deployments import consumer_function, consumer_settings
 from claim_check_ops.dlq import views
-from claim_check_ops.dlq.deletion import LEFT_IN_INBOX, Deletion
+from claim_check_ops.dlq.deletion import Deletion
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import Sample, Source, find_dlq
 from claim_check_ops.dlq.replacement import may_need_another_file
@@ -113,7 +113,7 @@ class MessagePages:
         """Delete a dead-lettered message, like ``claim-check dlq delete --go``."""
         dlq = find_dlq(function_name())
         wanted = required("id")
-        deletion = Deletion(dlq, Selection(sqs_ids=[wanted]), required("note"))
+        deletion = Deletion(dlq, Selection(sqs_ids=[wanted]), required("note"), now=dlq.runtime.now())
 
         def visit(source: Source, messages: Sequence[DeadLetteredMessage]) -> bool:
             deletion.visit(source, messages)
@@ -127,7 +127,7 @@ class MessagePages:
                 text = f"The message was not found. {views.summary(sample)}"
             return result_page("Not deleted", text, succeeded=False)
         self._receiver.mark_changed(dlq)
-        warning = f" {LEFT_IN_INBOX}" if deletion.left_in_inbox else ""
+        warning = f" {deletion.warning}" if deletion.warning else ""
         return result_page("Deleted", f"Its copy and your reason are in {deletion.copies.absolute()}.{warning}")
 
     def _dead_lettered(self, identity: str, tenant: str | None, keys: Collection[str]) -> tuple[Sample, list[Planned]]:

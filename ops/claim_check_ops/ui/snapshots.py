@@ -54,7 +54,7 @@ class Entry:
             attempts=message.attempts,
             committed_items=committed_items(message.row),
             payload_bytes=message.payload_bytes,
-            at=message.dead_lettered_at,
+            at=message.arrived_at,
         )
 
     def has_in_id(self, text: str) -> bool:

@@ -4,6 +4,7 @@ import html
 import re
 import shlex
 import subprocess
+import threading
 from contextlib import closing
 from dataclasses import replace
 from types import SimpleNamespace
@@ -495,3 +496,30 @@ def test_overview_says_that_events_are_being_retried(console):
     page = console.get("/")
     assert "Events are failing and being retried." in page
     assert "Everything is healthy" not in page
+
+
+def test_the_progress_page_says_that_the_redrive_waits_for_its_first_message(console):
+    world = console.world
+    world.dead(2)
+    (action,) = values(console.get("/preview"), r'action="(/redrive[^"]*)"')
+    waiting, seen = threading.Event(), threading.Event()
+    world.busy.meanwhile = lambda: (waiting.set(), seen.wait(60), world.deliver())
+    address = console.client.post(action).location
+    try:
+        assert waiting.wait(60)
+        assert "Waiting for the first message to finish." in text(console.get(address))
+    finally:
+        seen.set()
+
+
+def test_a_message_that_sqs_moved_is_dated_by_its_last_attempt(console):
+    world = console.world
+    moved = world.send()
+    world.moved_by_sqs(moved)
+    world.clock.advance(3600)
+    between = world.send()
+    world.moved_by_sqs(between)
+    world.seed_row(moved, "FAILED", updated_at=world.clock.now() + 1)
+    newest_first = text(console.get("/dead-letters"))
+    assert newest_first.index(moved.envelope.message_id) < newest_first.index(between.envelope.message_id)
+    assert "Last attempt" in text(console.get("/message", id=moved.sqs_message_id))

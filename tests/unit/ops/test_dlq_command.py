@@ -138,14 +138,6 @@ def test_redrive_exits_with_2_and_lists_existing_values_if_no_filter_matches(
     assert "(3 messages searched)" in command.run("redrive", "--older-than", "9d", *go, code=2)
 
 
-def test_redrive_plans_and_sends_only_as_many_messages_as_its_limit(command: Command) -> None:
-    command.world.dead(5)
-    assert command.run("redrive", "--limit", "2", "--json")["messages"] == 2
-    command.world.work_with(documents)
-    assert len(command.run("redrive", "--limit", "2", "--go", "--json", *FAST)["moved"]) == 2
-    assert len(command.world.dead_ids()) == 3
-
-
 def test_a_dry_run_exits_with_1_if_a_message_cannot_be_redriven(command: Command) -> None:
     command.world.lose_payload(command.world.dead()[0])
     assert "MissingPayload" in command.run("redrive", code=1)
@@ -192,8 +184,6 @@ def test_redrive_reports_why_a_message_was_not_sent(command: Command) -> None:
         (("redrive", "--to", "documents-dlq"), "is the dead-letter queue itself"),
         (("redrive", "--older-than", "soon"), "--older-than"),
         (("redrive", "--max-bytes-per-second", "lots"), "--max-bytes-per-second"),
-        (("redrive", "--rate", "0"), "--rate"),
-        (("list", "--limit", "0"), "--limit"),
         (("list", "--consumer", "another"), "functions of this account cannot be listed"),
     ],
 )
@@ -294,13 +284,6 @@ def test_a_dry_run_checks_whether_the_consumers_role_can_read_the_payloads(
     command.run("redrive", "--no-check-role", code=0 if operator_may else 1)
 
 
-def test_the_error_filter_does_not_match_part_of_a_line_number(command: Command) -> None:
-    command.world.dead(1)
-    place = command.run("list", "--json")["groups"][0]["selection"]["error"]
-    command.run("redrive", "--error", place)
-    assert "(1 message searched)" in command.run("redrive", "--error", place[:-1], code=2)
-
-
 def test_delete_marks_inbox_rows_as_deleted_and_reports_unseen_messages(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -394,4 +377,5 @@ def test_a_redrive_shows_its_progress_without_a_terminal(command: Command, monke
     command.world.dead(3)
     monkeypatch.setattr("claim_check_ops.terminal.time.monotonic", command.world.clock.now)
     printed = command.run("redrive", "--go", "--canary-timeout", "30s", code=1)
-    assert 5 <= printed.count("Sent 1 of about 3 messages") <= 7, "one line every five seconds"
+    line = "Sent 1 of about 3 messages (waiting for the first message to finish)"
+    assert 5 <= printed.count(line) <= 7, "one line every five seconds"

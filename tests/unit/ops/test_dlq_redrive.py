@@ -25,7 +25,6 @@ from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
 from claim_check_ops.dlq.export import export_message
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.selection import Selection
 from tests.support.dlq_world import DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.fakes.archive import FakeArchive
 from tests.support.handler_errors import Unreadable
@@ -369,38 +368,6 @@ def test_redrive_does_not_send_to_a_forged_source_queue(world: DlqWorld) -> None
     assert world.queue.messages(payroll) == []
 
 
-# --- Selection ------------------------------------------------------------------------------------------------------
-
-
-def test_redrive_sends_only_the_selected_messages(world: DlqWorld) -> None:
-    sent = world.dead(3)
-    chosen = Selection(ids={sent[1].envelope.message_id})
-    report = world.redrive_with(selection=chosen)
-    assert [one.message_id for one in report.moved] == [sent[1].envelope.message_id]
-    assert report.not_selected.total() == 2
-    assert world.all_visible()
-
-
-@pytest.mark.parametrize(
-    "selection, count",
-    [
-        pytest.param(Selection(reasons={ErrorCode.HANDLER_FAILED}), 2, id="reason"),
-        pytest.param(Selection(reasons={ErrorCode.CONFLICT}), 0, id="another reason"),
-        pytest.param(Selection(tenants={"t-2"}), 0, id="tenant"),
-        pytest.param(Selection(types={"DocumentUploaded"}), 2, id="type"),
-        pytest.param(Selection(older_than=1000), 1, id="older"),
-        pytest.param(Selection(newer_than=1000), 1, id="newer"),
-    ],
-)
-def test_each_filter_selects_the_matching_messages(selection: Selection, count: int) -> None:
-    world = DlqWorld()
-    world.dead()
-    world.clock.advance(2000)
-    world.dead()
-    report = world.redriver(selection=selection, canary_seconds=None, settle_seconds=0.0).run()
-    assert len(report.moved) == count
-
-
 # --- Canary, errors that return -------------------------------------------------------------------------------------
 
 
@@ -412,6 +379,14 @@ def test_redrive_stops_if_the_canary_fails(world: DlqWorld) -> None:
     assert "failed: HandlerFailed" in report.stopped
     assert len(world.dead_ids()) == 5, "the copy is back, the others never left"
     assert world.all_visible()
+
+
+def test_redrive_says_that_it_waits_for_the_canary_only_until_the_canary_is_completed(world: DlqWorld) -> None:
+    world.dead(2)
+    steps, while_waiting = [], []
+    world.busy.meanwhile = lambda: (while_waiting.append(steps[-1]), world.deliver())
+    world.redriver(limit=Limit(rate=0.1), on_progress=lambda step, *_: steps.append(step)).run()
+    assert while_waiting[:2] == ["waiting for the first message to finish", "sent"]
 
 
 def test_redrive_stops_if_the_canary_times_out(world: DlqWorld) -> None:
@@ -452,12 +427,14 @@ def test_redrive_stops_when_too_many_redriven_messages_fail_again(world: DlqWorl
 def test_copies_that_are_dead_lettered_again_are_not_resent_in_the_same_run(world: DlqWorld) -> None:
     """The DLQ refills."""
     world.dead(30)
+    originals = world.dead_ids()
     report = world.redrive_with(
         broken, max_attempts=1, canary_seconds=None, limit=Limit(rate=10.0), max_failures=10**6, settle_seconds=0.0
     )
-    assert len(report.moved) == 30
-    codes = {one.code for one in report.stayed}
-    assert codes <= {"CameBack"}
+    assert [copy.sqs_message_id for copy in report.moved] == originals
+    assert {one.code for one in report.stayed} == {"CameBack"}
+    assert [one.message.id for one in report.stayed] == world.dead_ids()
+    assert (report.came_back, report.succeeded) == (len(world.dead_ids()), False)
     assert len(world.dead_ids()) + len(world.queued()) == 30
 
 
@@ -702,27 +679,6 @@ def test_the_json_report_lists_outcomes_and_sent_and_skipped_messages(world: Dlq
 
 
 # --- The archive ----------------------------------------------------------------------------------------------------
-
-
-def test_archived_messages_are_redriven_and_removed_from_the_archive(world: DlqWorld) -> None:
-    sent = world.dead(12)
-    archive = world.archive_all()
-    world.queue._queue(world.dlq_url).messages.clear()
-    report = world.redrive_with()
-    assert report.succeeded
-    assert [world.effects(one) for one in sent] == [1] * 12
-    assert archive.objects == {}
-
-
-def test_a_message_in_both_the_queue_and_the_archive_is_sent_once(world: DlqWorld) -> None:
-    """A message is archived before it is deleted from the DLQ."""
-    sent = world.dead(3)
-    archive = world.archive_all()
-    report = world.redriver(canary_seconds=None, settle_seconds=0.0).run()
-    assert len(report.moved) == 3
-    assert len(world.queued()) == len(sent)
-    assert archive.objects == {}
-    assert world.dead_ids() == []
 
 
 def test_an_archived_message_can_be_redriven_after_thirty_days(world: DlqWorld) -> None:

@@ -154,6 +154,37 @@ def test_rerun_selects_events_by_its_filters_and_scans_only_if_needed(
     assert ("There is nothing to send." in command.run(*options)) == (count == 0)
 
 
+@pytest.mark.parametrize(
+    "options, expected",
+    [
+        ("", "old plain tenant type"),
+        ("--tenant t-11", "tenant"),
+        ("--type Paid", "type"),
+        ("--id plain --id type", "plain type"),
+        (f"--since {iso(START + 5)}", "plain tenant type"),
+        (f"--before {iso(START + 5)}", "old"),
+        (f"--tenant {TENANT} --type DocumentUploaded --since {iso(START + 5)}", "plain"),
+        ("--rate 1 --max-bytes-per-second 1", "old plain tenant type"),
+    ],
+)
+def test_rerun_processes_exactly_the_events_that_a_filter_previews(command: Command, options, expected) -> None:
+    world = command.world
+    sent = [world.send(world.envelope(identity="old"))]
+    world.settle(lambda: world.consumer(lazy))
+    world.clock.advance(10)
+    for name, difference in {"plain": {}, "tenant": {"tenant_id": "t-11"}, "type": {"event_type": "Paid"}}.items():
+        sent.append(world.send(replace(world.envelope(b"{}", identity=name, inline=True), **difference)))
+    command.complete(*sent)
+    assert sorted(step["messageId"] for step in command.run(*options.split(), "--json")["plan"]) == expected.split()
+    command.run(*options.split(), "--go")
+    assert [one.envelope.message_id for one in sent if world.effects(one)] == expected.split()
+
+
+@pytest.mark.parametrize("option", ["--rate", "--max-bytes-per-second"])
+def test_rerun_rejects_a_rate_of_zero(command: Command, option) -> None:
+    assert option in command.run(option, "0", "--go", code=2)
+
+
 def test_rerun_rejects_a_cutoff_time_in_the_future(command: Command) -> None:
     """The same command again would select what the corrected handler has completed."""
     sent = command.world.send()
