@@ -1,0 +1,206 @@
+"""``erase`` and ``dlq delete`` on the emulator: either the data is gone, or the command says that it isn't."""
+
+import io
+import json
+import threading
+import uuid
+import zipfile
+from contextlib import contextmanager
+
+import pytest
+from botocore.client import BaseClient
+from botocore.exceptions import ClientError
+
+from claim_check import Event, PermanentError
+from claim_check.aws import wiring
+from claim_check.aws.archive import S3DeadLetterArchive
+from claim_check.aws.webhooks import DynamoDbEndpoints
+from claim_check.consume.inbox.rows import is_deleted, is_erased
+from claim_check.dead_letters.archive import ArchivedMessage
+from claim_check.messages.delivery import from_api, queue_name
+from claim_check.object_keys import object_key
+from claim_check.runtime import Runtime
+from claim_check.settings import ConsumerSettings, DeadLetterSettings, OutboxSettings, WebhookSettings
+from claim_check.webhooks.endpoints import Endpoint
+from claim_check_ops.aws import get_queue
+from claim_check_ops.inventory import Inventory
+from tests.support.deployed import run_command
+from tests.support.effort import boundaries_of, sampled
+from tests.support.shared_pipelines import SharedPipelines, row_key
+
+pytestmark = pytest.mark.slow
+
+DEAD_LETTER = {"queue", "archive", "dead-lettered row"}
+EVENT = DEAD_LETTER | {"inbox", "outbox", "payload", "upload"}
+EVERYTHING = EVENT | {"endpoint"}
+COMMANDS = {
+    "erase --tenant {tenant}": EVERYTHING,
+    "erase --tenant {tenant} --id 1": EVENT,
+    "dlq delete --consumer orders --tenant {tenant}": DEAD_LETTER,
+    "dlq delete --consumer orders --id 1": DEAD_LETTER,
+}
+
+
+def reject(_message, _tx):
+    raise PermanentError
+
+
+class Account(SharedPipelines):
+    """A consumer and its monitor, with one event of the current ``tenant`` in every place that can hold it."""
+
+    def __init__(self, aws):
+        super().__init__(aws, None)
+        self.archive_bucket = f"{self.bucket}-archive"
+        aws.s3.create_bucket(Bucket=self.archive_bucket)
+        self.archive = S3DeadLetterArchive(aws.s3, self.archive_bucket)
+        aws.dynamodb.create_table(
+            TableName=self.bucket,
+            BillingMode="PAY_PER_REQUEST",
+            KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}, {"AttributeName": "sk", "KeyType": "RANGE"}],
+            AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("pk", "sk")],
+        )
+        self.endpoints = DynamoDbEndpoints(aws.dynamodb, self.bucket)
+        through_boto3 = ConsumerSettings.to_environment(direct_calls=False)
+        webhooks = WebhookSettings.to_environment(table=self.bucket, secret="unused")
+        self._create_function("orders", self.variables("orders") | webhooks | through_boto3)
+        archive = {"dlq_url": self.dlq, "archive_bucket": self.archive_bucket, "archive_after_seconds": 1}
+        self._create_function("monitor", DeadLetterSettings.to_environment(consumer="orders", **archive))
+        unrelated = SharedPipelines(aws, None).variables("orders-eu")
+        self._create_function("unrelated", unrelated | through_boto3)
+
+    def _create_function(self, name, variables):
+        code = io.BytesIO()
+        with zipfile.ZipFile(code, "w") as archive:
+            archive.writestr("never_invoked.py", "")
+        self.aws.lambda_.create_function(
+            FunctionName=name,
+            Runtime="python3.13",
+            Role="arn:aws:iam::000000000000:role/unused",
+            Handler="never_invoked.handler",
+            Code={"ZipFile": code.getvalue()},
+            Environment={"Variables": variables},
+        )
+
+    def fill(self):
+        self.aws.sqs.purge_queue(QueueUrl=self.dlq)
+        self.archive.remove(list(self.archive.messages(queue_name(self.dlq))))
+        self.tenant = uuid.uuid4().hex
+        event = Event("Placed", tenant_id=self.tenant, message_id="1", payload=b"personal")
+        self.producer("orders").publish(event)
+        variables, services = self.variables("orders"), {"clients": self.clients, "runtime": Runtime()}
+        consumer = wiring.consumer(ConsumerSettings.from_environment(variables), handler=reject, **services)
+        (message,) = self.receive(self.queues["orders"])
+        consumer.handle([from_api(message, queue=queue_name(self.queues["orders"]))], remaining_seconds=60)
+        self.aws.sqs.delete_message(QueueUrl=self.queues["orders"], ReceiptHandle=message["ReceiptHandle"])
+        (dead,) = self.receive(self.dlq, release=True)
+        self.archive.put(ArchivedMessage.of(from_api(dead, queue=queue_name(self.dlq)), now=Runtime().now()))
+        outbox = wiring.outbox(OutboxSettings.from_environment(variables), **services)
+        with outbox.transaction() as tx:
+            outbox.stage(event, tx)
+        key = object_key(tenant_id=self.tenant, event_type="Placed", idempotency_key="1", sha256="0" * 64)
+        self.aws.s3.create_multipart_upload(Bucket=self.bucket, Key=key)
+        self.endpoints.add(Endpoint(key=self.tenant, endpoint_id="e", url="https://example.com/"))
+
+    def places(self):
+        """Return the places that still have the tenant's data."""
+        key = row_key("orders", self.tenant, "1")
+        row = wiring.inbox_table(self.table, self.clients).rows([key])[key]
+        has_data = {
+            "queue": get_queue(self.aws.sqs, self.dlq).total,
+            "archive": self.archive.count(queue_name(self.dlq)),
+            "dead-lettered row": row.message or not (is_deleted(row) or is_erased(row)),
+            "inbox": not is_erased(row),
+            "outbox": wiring.outbox_table(self.outboxes["orders"], self.clients).rows([key]),
+            "payload": self.tenant in str(self.aws.s3.list_object_versions(Bucket=self.bucket)),
+            "upload": self.tenant in str(self.aws.s3.list_multipart_uploads(Bucket=self.bucket)),
+            "endpoint": list(self.endpoints.ids(self.tenant)),
+        }
+        return {place for place, found in has_data.items() if found}
+
+    def run(self, words):
+        return run_command(self.aws, *words.format(tenant=self.tenant).split())
+
+
+@pytest.fixture(scope="module")
+def deployed(embedded_aws):
+    return Account(embedded_aws)
+
+
+@pytest.fixture
+def account(deployed, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    deployed.fill()
+    with intercepted():
+        yield deployed
+
+
+@contextmanager
+def intercepted(operation=None, *, skip=0, code=""):
+    """Yield the names of the calls to AWS. After ``skip`` calls of ``operation``, one fails, and so do its retries."""
+    calls, failed, lock, call = [], [], threading.Lock(), BaseClient._make_api_call
+
+    def intercept(client, name, parameters):
+        with lock:
+            if name == operation and calls.count(name) == skip:
+                failed.append((name, parameters))
+            calls.append(name)
+        if (name, parameters) in failed:
+            raise ClientError({"Error": {"Code": code}, "ResponseMetadata": {"HTTPStatusCode": 400}}, name)
+        return call(client, name, parameters | ({"WaitTimeSeconds": 0} if name == "ReceiveMessage" else {}))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(BaseClient, "_make_api_call", intercept)
+        yield calls
+
+
+@pytest.mark.parametrize("words", COMMANDS)
+def test_a_command_deletes_its_data_only_with_go(account, words):
+    assert (account.run(words).returncode, account.places()) == (0, EVERYTHING)
+    account.run(f"{words}1 --go")  # a similar tenant or ID
+    assert account.places() == EVERYTHING
+    assert (account.run(f"{words} --go").returncode, account.places()) == (0, EVERYTHING - COMMANDS[words])
+
+
+@pytest.mark.parametrize("code", ["ThrottlingException", "AccessDeniedException"])
+@pytest.mark.parametrize("words", sampled(list(COMMANDS), every=2))
+def test_a_command_never_hides_data_that_a_failed_call_has_left(account, words, code):
+    with intercepted() as calls:
+        assert account.run(f"{words} --go").returncode == 0
+    assert {"ListFunctions", "ReceiveMessage", "DeleteMessageBatch", "DeleteObjects", "PutItem"} <= set(calls)
+    for index, operation in boundaries_of(calls, every=len(calls)):
+        account.fill()
+        with intercepted(operation, skip=calls[:index].count(operation), code=code):
+            done = account.run(f"{words} --go")
+        left = account.places() & COMMANDS[words]
+        if code == "AccessDeniedException" and "keeps a copy" in done.stderr:  # `dlq delete` needs no write access
+            left -= {"dead-lettered row"}
+        assert done.returncode or not left, f"call {index}, {operation}: {done.stdout}{done.stderr}"
+
+
+def test_deleting_again_by_id_removes_a_copy_that_an_outage_left_in_the_inbox(account):
+    words = "dlq delete --consumer orders --tenant {tenant} --id 1 --go"
+    account.aws.sqs.purge_queue(QueueUrl=account.dlq)
+    for _ in ("from the archive", "from the inbox"):
+        with intercepted("PutItem", code="ThrottlingException"):
+            assert account.run(words).returncode == 1
+        assert account.places() & DEAD_LETTER == {"dead-lettered row"}
+    assert (account.run(words).returncode, account.places() & DEAD_LETTER) == (0, set())
+
+
+@pytest.mark.parametrize(
+    "functions, left, is_reported",
+    [
+        ("orders monitor", set(), False),
+        ("orders", {"archive"}, True),
+        ("unrelated monitor", EVERYTHING, True),
+        ("unrelated", EVERYTHING, False),
+    ],
+)
+def test_erase_reports_an_archive_that_spans_two_stacks(account, monkeypatch, functions, left, is_reported):
+    resources = [{"PhysicalResourceId": name} for name in functions.split()]
+    monkeypatch.setattr(Inventory, "stack_resources", lambda *_: resources)
+    monkeypatch.setattr(Inventory, "workers", lambda *_: [])
+    done = account.run("erase --tenant {tenant} --stack Shop --go --json")
+    lines = [line for line in json.loads(done.stdout)["notReached"] if account.archive_bucket in line]
+    assert (done.returncode, account.places(), len(lines)) == (0, left, is_reported)
+    assert (account.run("erase --tenant {tenant} --go").returncode, account.places()) == (0, set())
