@@ -215,6 +215,20 @@ def test_the_example_publishes_a_file(pipeline, tmp_path):
     assert consumed(pipeline) == [("doc-1", content)]
 
 
+@pytest.mark.parametrize("size", [0, 5, 3_000_001])
+def test_the_default_clients_publish_bytes_twice(pipeline, size):
+    program = f"""
+        import {{ Producer }} from "{(BUILT / "dist" / "producer.js").as_uri()}";
+        const payload = Uint8Array.from({{ length: {size} }}, (_, index) => index % 251);
+        const event = {{ tenantId: "acme", eventType: "Sent", messageId: "doc-1", payload }};
+        const producer = new Producer();
+        await producer.publish(event);
+        await producer.publish(event);
+    """
+    node(pipeline, "--input-type=module", text=program, variables=variables_of(pipeline))
+    assert consumed(pipeline) == [("doc-1", bytes(index % 251 for index in range(size)))]
+
+
 def test_writes_are_conditional_and_repeated_after_a_conflict(pipeline, tmp_path):
     (tmp_path / "file").write_bytes(b"test")
     event = {name: value for name, value in EVENT.items() if name != "payloadBase64"}

@@ -3,6 +3,7 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
+import { Readable } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { HeadObjectCommand, PutObjectCommand, S3Client, S3ServiceException } from "@aws-sdk/client-s3";
@@ -56,6 +57,12 @@ const MAX_PUT_BYTES = 5 * 1024 ** 3;
 const PUT_ATTEMPTS = 4;
 /** For the message attributes, and those that a tracer adds. */
 const ATTRIBUTE_BYTES = 1024;
+/**
+ * By default, the SDK waits forever on a connection that has gone silent. Its other timeouts would also end a slow
+ * upload, or one that waits for a pooled socket.
+ */
+const IDLE_TIMEOUT = { requestHandler: { socketTimeout: 20_000 } };
+const CHUNK_BYTES = 64 * 1024;
 
 export class Producer {
   private readonly settings: ReturnType<typeof readSettings>;
@@ -63,7 +70,7 @@ export class Producer {
   private readonly sqs: SQSClient;
 
   /** `variables` are those of `pipeline.producer_environment()`. */
-  constructor(variables: Variables = process.env, s3 = new S3Client(), sqs = new SQSClient()) {
+  constructor(variables: Variables = process.env, s3 = defaultS3Client(), sqs = new SQSClient(IDLE_TIMEOUT)) {
     this.settings = readSettings(variables);
     this.s3 = s3;
     this.sqs = sqs;
@@ -162,6 +169,8 @@ export class Producer {
     for (let attempt = 1; ; attempt++) {
       const body = event.payload instanceof Uint8Array ? event.payload : createReadStream(event.payload.path);
       const request = new AbortController();
+      // The SDK doesn't listen for a file's errors, so they would end the process.
+      if (body instanceof Readable) body.on("error", () => request.abort());
       try {
         return await this.s3.send(
           new PutObjectCommand({
@@ -177,9 +186,10 @@ export class Producer {
           { abortSignal: request.signal },
         );
       } catch (error) {
-        if (!(body instanceof Uint8Array)) {
-          // S3 can answer before it has read the file. Neither the file nor the connection must stay open.
-          request.abort();
+        // S3 can answer before it has read the payload. Neither the file nor the connection must stay open.
+        request.abort();
+        if (body instanceof Readable) {
+          if (body.errored) throw body.errored;
           body.destroy();
         }
         const status = error instanceof S3ServiceException ? error.$metadata.httpStatusCode : undefined;
@@ -197,6 +207,27 @@ export class Producer {
     const group = `${tenantId}#${groupId}`;
     return group.length <= 128 ? group : sha256(group);
   }
+}
+
+/**
+ * Over TLS, Node.js sees no activity until a write ends, so this client writes bytes in chunks. It splits them just
+ * before each attempt, because the SDK wouldn't retry a stream.
+ */
+function defaultS3Client(): S3Client {
+  const client = new S3Client(IDLE_TIMEOUT);
+  client.middlewareStack.add(
+    (next) => (args) => {
+      const request = args.request as { body?: unknown };
+      if (!(request.body instanceof Uint8Array)) return next(args);
+      return next({ ...args, request: { ...request, body: Readable.from(chunksOf(request.body)) } });
+    },
+    { step: "deserialize", priority: "low" },
+  );
+  return client;
+}
+
+function* chunksOf(bytes: Uint8Array): Generator<Uint8Array> {
+  for (let start = 0; start < bytes.length; start += CHUNK_BYTES) yield bytes.subarray(start, start + CHUNK_BYTES);
 }
 
 function readSettings(variables: Variables) {
