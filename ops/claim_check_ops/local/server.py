@@ -46,7 +46,7 @@ from ministack.core.lambda_runtime import Worker
 Worker._drain_stderr_bounded.__defaults__ = (0.25, 0.05, 2.0)
 import importlib.util, pathlib
 from ministack.core import lambda_runtime, responses
-from ministack.services import ec2, eventbridge, lambda_svc, s3, sqs
+from ministack.services import cloudformation, ec2, eventbridge, lambda_svc, s3, sqs
 from ministack.services.cloudformation import provisioners
 def inside(name):
     spec = importlib.util.spec_from_file_location(name, os.path.join({_INSIDE!r}, name + ".py"))
@@ -59,6 +59,7 @@ inside("event_versions").install(s3, eventbridge)
 inside("function_errors").install(lambda_runtime, lambda_svc)
 inside("mappings").install(provisioners, lambda_svc)
 inside("math_alarms").install(provisioners)
+inside("nested_stacks").install(cloudformation)
 inside("networks").install(provisioners, ec2)
 inside("one_message").install(lambda_svc)
 inside("origins").install(sys.modules["ministack.app"])
