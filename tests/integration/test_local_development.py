@@ -306,3 +306,11 @@ def test_output_shows_each_failed_attempt_but_each_traceback_only_once(project):
     assert shown.count('  File "invoices/handler.py", line 7, in handle') == 1
     assert shown.count('    File "invoices/handler.py", line 10, in handle') == 1
     assert not [line for line in shown if line.startswith(('{"_aws', "START"))]
+
+
+def test_output_explains_why_a_breakpoint_fails(project):
+    project.save("handler.py", "def handle(message, tx):\n    breakpoint()\n")
+    shown = []
+    with followed(project.aws, shown.append):
+        project.send("--timeout", "0s")
+        wait_until(lambda: "RuntimeError: breakpoint() needs a terminal" in "".join(shown), what="the error")

@@ -66,6 +66,7 @@ inside("origins").install(sys.modules["ministack.app"])
 inside("protocols").install(responses)
 inside("queue_calls").install(sqs)
 inside("saved_code").install(lambda_runtime, pathlib.Path.cwd())
+inside("standard_streams").install(lambda_runtime)
 inside("version_ranges").install(s3)
 logging_script = pathlib.Path({_INSIDE!r}, "handler_logging.py").read_text(encoding="utf-8")
 lambda_runtime._PYTHON_WORKER_SCRIPT = logging_script + lambda_runtime._PYTHON_WORKER_SCRIPT

@@ -1,0 +1,60 @@
+"""What a function on the emulator gets from its standard streams, and from ``breakpoint()``."""
+
+import io
+import json
+import uuid
+import zipfile
+
+import pytest
+
+from demo.waiting import wait_until
+
+
+def create(aws, statements, **variables):
+    code = io.BytesIO()
+    with zipfile.ZipFile(code, "w") as archive:
+        imports = "import multiprocessing, subprocess, sys"
+        archive.writestr("index.py", f"{imports}\ndef handle(event, context): {statements}")
+    return aws.lambda_.create_function(
+        FunctionName=uuid.uuid4().hex,
+        Runtime="python3.14",
+        Role="arn:aws:iam::000000000000:role/function",
+        Handler="index.handle",
+        Code={"ZipFile": code.getvalue()},
+        Timeout=20,
+        Environment={"Variables": variables},
+    )["FunctionName"]
+
+
+def invoke(aws, function):
+    return json.load(aws.lambda_.invoke(FunctionName=function, Payload="{}")["Payload"])
+
+
+@pytest.mark.parametrize("read", ["sys.stdin.read()", "subprocess.check_output('cat', text=True)"])
+def test_standard_input_is_empty(embedded_aws, read):
+    function = create(embedded_aws, f"return [{read}]")
+    assert [invoke(embedded_aws, function) for _ in range(2)] == [[""], [""]]
+
+
+def test_the_output_of_a_subprocess_is_logged_and_leaves_the_response_intact(embedded_aws):
+    function = create(embedded_aws, "return [subprocess.call(['printf', 'converted\\\\nno line break'])]")
+    assert invoke(embedded_aws, function) == [0]
+    wait_until(lambda: "converted" in "".join(embedded_aws.lambda_logs(function)), what="the log")
+
+
+def test_a_spawned_process_runs_its_target_instead_of_waiting_for_invocations(embedded_aws):
+    process = "multiprocessing.get_context('spawn').Process(target=sys.exit, args=[7])"
+    function = create(embedded_aws, f"child = {process}; child.start(); child.join(); return [child.exitcode]")
+    assert invoke(embedded_aws, function) == [7]
+
+
+def test_breakpoint_raises_an_error_that_points_to_pytest(embedded_aws):
+    error = invoke(embedded_aws, create(embedded_aws, "breakpoint()"))
+    assert error["errorType"] == "RuntimeError"
+    assert "pytest" in error["errorMessage"]
+
+
+@pytest.mark.parametrize("hook, result", [("0", None), ("math.sqrt", 3)])
+def test_the_functions_pythonbreakpoint_applies(embedded_aws, hook, result):
+    function = create(embedded_aws, "return [breakpoint(9)]", PYTHONBREAKPOINT=hook)
+    assert invoke(embedded_aws, function) == [result]
