@@ -104,7 +104,7 @@ class CdkCli:
         variables["PATH"] = os.pathsep.join((str(Path(sys.executable).parent), variables.get("PATH", os.defpath)))
         variables["CDK_DISABLE_CLI_TELEMETRY"] = "true"
         variables["CDK_DISABLE_VERSION_CHECK"] = "1"
-        variables["CDK_VALIDATION"] = "false"  # takes half of a synth, and deploying reveals mistakes anyway
+        variables["CDK_VALIDATION"] = "false"  # takes half of a synth
         variables["CDK_DISABLE_STACK_TRACE"] = "true"  # for a Python app, traces only show the CDK's runtime
         variables["UV_PYTHON_DOWNLOADS"] = "never"  # local functions use this Python, not Lambda's version
         # Node 20 works, but jsii warns about its end of life. The value is the major version to stop warning about.

@@ -24,7 +24,7 @@ from claim_check_ops.local.isolation import OVERRIDING_VARIABLES, isolated_proce
 from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.local.postgres import CONTEXT, local_database
 from claim_check_ops.local.running import announce
-from claim_check_ops.local.target import OtherTargetError, Target, require_target
+from claim_check_ops.local.target import OtherTargetError, Target, require_target, stage_warning
 from claim_check_ops.signals import exit_on_sigterm
 
 app = typer.Typer(help="Run your CDK app on a local emulator, without an AWS account.", no_args_is_help=True)
@@ -119,13 +119,14 @@ def deploy_app(
 
     Raises:
         CdkCliError: A CDK command failed.
+        EmbeddedAwsError: Every stack is in a stage.
         OtherTargetError: A stack targets another account or Region. Nothing has been deployed.
     """
     assembly = default_output(aws)
     with terminal.progress(console, "Synthesizing the application"):
         warnings = CdkCli(aws, project, context=context)._synth_for_deployment()
     require_target(assembly, aws._target)
-    for line in warnings:
+    for line in (*warnings, *stage_warning(assembly)):
         terminal.echo(line, err=True)
     with terminal.progress(console, "Preparing the emulator") as show:
         CdkCli(aws, project, on_line=show).bootstrap()

@@ -1,6 +1,7 @@
-"""Finds the account and Region that a synthesized app targets, so that the emulator can use the same ones."""
+"""Finds which of a synthesized app's stacks the emulator deploys, and the account and Region that they target."""
 
 import json
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -22,22 +23,28 @@ class Target(NamedTuple):
 class OtherTargetError(EmbeddedAwsError):
     """The app's stacks target a different account or Region than the emulator's."""
 
-    def __init__(self, targets: dict[str, Target], current: Target) -> None:
+    def __init__(self, targets: dict[str, Target], current: Target, warning: Sequence[str] = ()) -> None:
         """Build an error message that lists the account and Region of each stack.
 
         ``current`` is the emulator's account and Region. The ``wanted`` attribute is set to the first value in
-        ``targets`` that differs from ``current``.
+        ``targets`` that differs from ``current``. The message starts with the lines of ``warning``.
         """
         stacks = "".join(f"  {stack}: {target}\n" for stack, target in targets.items())
-        super().__init__(
+        message = (
             f"The emulator supports one account and Region at a time, currently {current}. The stacks need:\n{stacks}"
             f"Fix: {WITHOUT_ENV}."
         )
+        super().__init__("\n".join([*warning, message]))
         self.wanted = next(target for target in targets.values() if target != current)
 
 
 def require_target(assembly: Path, current: Target) -> None:
-    """Raise `OtherTargetError` unless every stack can be deployed to ``current``."""
+    """Check that the stacks outside the app's stages can be deployed to ``current``.
+
+    Raises:
+        EmbeddedAwsError: Every stack is in a stage.
+        OtherTargetError: A stack targets another account or Region.
+    """
     targets = {}
     for name, artifact in _manifest(assembly).get("artifacts", {}).items():
         if artifact["type"] == "aws:cloudformation:stack":
@@ -46,8 +53,26 @@ def require_target(assembly: Path, current: Target) -> None:
                 current.account if account == "unknown-account" else account,
                 current.region if region == "unknown-region" else region,
             )
+    warning = stage_warning(assembly)
+    if warning and not targets:
+        raise EmbeddedAwsError("\n".join(warning))
     if set(targets.values()) - {current}:
-        raise OtherTargetError(targets, current)
+        raise OtherTargetError(targets, current, warning)
+
+
+def stage_warning(assembly: Path) -> list[str]:
+    """Return lines that name the stages that ``cdk deploy --all`` leaves out, if there are any.
+
+    The emulator never chooses a stage. In the wrong shell, the command that redeploys it could change production.
+    """
+    stages = ", ".join(_stages_with_stacks(assembly))
+    if not stages:
+        return []
+    fix = (
+        'when app.node.try_get_context("claim-check:local") is set, create your stack directly in the app, '
+        "instead of the stages and any CodePipeline"
+    )
+    return [f"The emulator doesn't deploy the stacks in these stages: {stages}.", f"Fix: {fix}."]
 
 
 def missing_lookups(assembly: Path) -> dict[str, str | None]:
@@ -56,6 +81,16 @@ def missing_lookups(assembly: Path) -> dict[str, str | None]:
     The result maps each lookup's key to the account that the lookup queries.
     """
     return {lookup["key"]: lookup["props"].get("account") for lookup in _manifest(assembly).get("missing", [])}
+
+
+def _stages_with_stacks(assembly: Path) -> Iterator[str]:
+    for name, artifact in _manifest(assembly).get("artifacts", {}).items():
+        if artifact["type"] == "cdk:cloud-assembly":
+            stage = assembly / artifact["properties"]["directoryName"]
+            contents = _manifest(stage).get("artifacts", {}).values()
+            if any(inner["type"] == "aws:cloudformation:stack" for inner in contents):
+                yield artifact["properties"].get("displayName", name)
+            yield from _stages_with_stacks(stage)
 
 
 def _manifest(assembly: Path) -> dict[str, Any]:
