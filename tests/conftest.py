@@ -12,7 +12,7 @@ import sys
 import tempfile
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 from unittest.mock import patch
@@ -189,13 +189,27 @@ def embedded_aws() -> Iterator[EmbeddedAws]:
         yield aws
 
 
+@contextmanager
+def _closing_library_pools() -> Iterator[None]:
+    """Close the pools that the library opens by URL, which it otherwise keeps for the life of the process."""
+    from claim_check.aws import postgres
+
+    new_database = postgres._new_database
+
+    def open_pool(url, connect):
+        return pools.enter_context(closing(new_database(url, connect)))
+
+    with ExitStack() as pools, patch.object(postgres, "_new_database", open_pool):
+        yield
+
+
 @pytest.fixture(scope="session")
 def postgres_server() -> Iterator["EmbeddedPostgres"]:
     """One PostgreSQL server for each test process that needs it. It does not wait for the disk."""
     from claim_check.sql import Connection
     from claim_check_ops.local.postgres import EmbeddedPostgres
 
-    with EmbeddedPostgres() as server:
+    with EmbeddedPostgres() as server, _closing_library_pools():
         with Connection.connect(server.url, autocommit=True) as connection:
             connection.execute("ALTER SYSTEM SET fsync = off")
             connection.execute("SELECT pg_reload_conf()")
