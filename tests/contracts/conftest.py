@@ -1,4 +1,4 @@
-"""One contract for each store: the fakes that unit tests use, and the adapters of DynamoDB and PostgreSQL."""
+"""Fixtures that run the same tests against the in-memory fakes, and the DynamoDB and PostgreSQL adapters."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from claim_check_ops.local import EmbeddedAws
 from tests.support.tables import REGION
 
 ITEMS = ["fake", pytest.param("real", marks=pytest.mark.integration, id="dynamodb")]
-"""Fixtures of a module: its stores whose rows are items of a DynamoDB table."""
+"""The names of the fixtures whose stores keep their rows as DynamoDB items."""
 
 
 @pytest.fixture(scope="module")
 def clients(embedded_aws: EmbeddedAws) -> Clients:
-    """The library's own clients, which find the emulator as they would find any: by their environment."""
+    """The library's own clients, which find the emulator through environment variables."""
     with pytest.MonkeyPatch.context() as patch:
         for name, value in embedded_aws.environment().items():
             patch.setenv(name, value)

@@ -170,7 +170,7 @@ def event():
 
 @pytest.fixture(params=["table", "bucket"])
 def outbox(request, monkeypatch):
-    """Its first event meets an outage."""
+    """An outbox that has an outage while it stages its first event."""
     outbox = InMemoryOutbox()
     if request.param == "table":
         fail_once(monkeypatch, outbox._store, "rows", Unavailable("throttled"))

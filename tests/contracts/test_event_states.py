@@ -1,4 +1,4 @@
-"""`EventStates` on DynamoDB and PostgreSQL: the same states, from a part of each row."""
+"""`EventStates` reports the same states on DynamoDB and PostgreSQL, and reads only part of each row."""
 
 from contextlib import closing
 
@@ -35,7 +35,7 @@ def store(request):
 
 @pytest.fixture
 def as_reader(database):
-    """The database in the role that the guide creates."""
+    """The database, opened as the role that the guide creates."""
     with database.connection() as connection:
         connection.execute((EXAMPLES / "outcome" / "reader.sql").read_bytes())
 

@@ -37,7 +37,7 @@ class _Overdrawn(PermanentError):
 
 
 class _Bank:
-    """A table of accounts, and another writer of it."""
+    """A table of accounts, and a competing writer."""
 
     def __init__(self, client):
         self.client = client
@@ -89,7 +89,7 @@ class _ClockOfThreads(ManualClock):
 
 
 def new_world(**options):
-    """DynamoDB remembers the tokens of all worlds."""
+    """DynamoDB remembers client tokens across tests, so each pipeline needs its own."""
     world = Fakes(**options)
     world._tokens = itertools.count(uuid.uuid4().int % 10**20)
     return world

@@ -1,4 +1,4 @@
-"""What every `InboxReader` does: rows by keys, open rows by state, oldest change first, and completed rows by time."""
+"""Every `InboxReader` reads rows by key, open rows by state (oldest change first), and completed rows by time."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ from tests.support.tables import REGION, create_table
 NOW = 1_783_332_930.25
 OPEN: tuple[InboxState, ...] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING", "DEAD_LETTERED")
 LARGE = "x" * 100_000
-"""A text so long that a dozen rows take more than one page of a query."""
+"""A string that's long enough for a dozen rows to fill more than one page of a query."""
 
 
 @dataclass
 class Case:
-    """A reader, and how rows come into its table."""
+    """The reader under test, and a way to add rows to its table."""
 
     reader: InboxReader
     put: Callable[[InboxRow], object]
 
     def seed(self, consumer: str, states: Iterable[InboxState], **fields: Any) -> list[InboxRow]:
-        """Rows that are there, each changed a second after the one before."""
+        """Store rows whose update times are one second apart."""
         rows = [
             row_of(
                 state, key=f"{consumer}#t-1#{uuid.uuid4().hex}", consumer=consumer, updated_at=NOW + number, **fields
@@ -57,21 +57,21 @@ def fake() -> Case:
 
 @pytest.fixture(scope="module")
 def real(clients: Clients) -> Case:
-    """The adapter, on a table of its own."""
+    """The DynamoDB adapter, with its own table."""
     table = DynamoDbInbox(clients.dynamodb, create_table(clients), sleep=lambda _: None)
     return Case(table, lambda row: table.replace(row, guard=None))
 
 
 @pytest.fixture(scope="module")
 def postgres(database: Database) -> Case:
-    """The adapter, in a database of its own."""
+    """The PostgreSQL adapter, with its own database."""
     table = PostgresInbox(database)
     return Case(table, lambda row: table.replace(row, guard=None))
 
 
 @pytest.fixture
 def consumer() -> str:
-    """A name that nobody else has."""
+    """A unique consumer name."""
     return f"documents-{uuid.uuid4().hex}"
 
 
@@ -91,7 +91,7 @@ def test_the_inbox_reader_fetches_rows_for_any_number_of_keys(case: Case, consum
 
 
 def test_the_inbox_reader_skips_missing_keys_and_tolerates_duplicate_keys(case: Case, consumer: str) -> None:
-    """BatchGetItem itself refuses the same key twice."""
+    """BatchGetItem rejects a request that has duplicate keys."""
     (row,) = case.seed(consumer, ["FAILED"])
     keys = [row.key, f"{consumer}#t-1#absent", row.key, *(row.key for _ in range(BATCH_KEYS))]
     assert case.reader.rows(keys) == {row.key: row}
@@ -108,7 +108,7 @@ def test_open_rows_excludes_completed_rows_and_other_consumers(case: Case, consu
 
 @pytest.mark.parametrize("state", OPEN)
 def test_open_rows_filters_by_exact_state(case: Case, consumer: str, state: InboxState) -> None:
-    """DEAD_LETTERING and DEAD_LETTERED begin alike, and neither is the other."""
+    """DEAD_LETTERING and DEAD_LETTERED share a prefix, and must not be confused."""
     rows = case.seed(consumer, [*OPEN, *OPEN, *OPEN])
     found = list(case.reader.open_rows(consumer, state=state))
     assert sorted(row.key for row in found) == sorted(row.key for row in rows if row.state == state)
@@ -153,7 +153,7 @@ def shard_of(row: InboxRow) -> str:
 
 
 def test_open_rows_reads_every_page(case: Case, consumer: str) -> None:
-    """More than 1 MB in each shard."""
+    """Each shard holds more than 1 MB."""
     rows = case.seed(consumer, ["FAILED"] * 150, last_message=LARGE)
     assert {row.key for row in case.reader.open_rows(consumer)} == {row.key for row in rows}
 
@@ -170,7 +170,7 @@ def test_completed_rows_are_found_by_consumer_and_time(case: Case, consumer: str
 
 
 def test_completed_rows_reads_every_page(case: Case, consumer: str) -> None:
-    """More than 1 MB."""
+    """The table holds more than 1 MB."""
     rows = case.seed(consumer, ["COMPLETED"] * 30, message=LARGE)
     found = case.reader.completed_rows(consumer, after=0.0, before=NOW + 100)
     assert {row.key for row in found} == {row.key for row in rows}
@@ -206,11 +206,11 @@ def test_changed_rows_are_found_by_time_and_tenant(case: Case, consumer: str) ->
 
 
 class Answers:
-    """A reader whose client gives prepared answers.
+    """A reader whose client returns stubbed responses.
 
     Attributes:
         reader: The reader.
-        pauses: What it slept.
+        pauses: The delays between its retries.
     """
 
     def __init__(self) -> None:
@@ -231,7 +231,7 @@ class Answers:
 
 @pytest.fixture
 def answers() -> Iterator[Answers]:
-    """All of them must be asked for."""
+    """A stubbed reader. The test must use every response."""
     prepared = Answers()
     with prepared.stub:
         yield prepared
@@ -306,7 +306,7 @@ def _no_answer(**_: object) -> None:
 
 
 def test_the_fake_reader_can_fail_on_a_later_query() -> None:
-    """Rows come lazily: what was yielded before a failure was read."""
+    """Rows are read lazily, so the caller gets the ones that precede a failure."""
     row = replace(row_of("FAILED"), consumer="c", key="c#t-1#0")
     reader = FakeInboxReader({row.key: row})
     reader.faults.fail("query", Unavailable("DynamoDB: ThrottlingException"), skip=8)

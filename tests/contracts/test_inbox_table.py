@@ -1,4 +1,4 @@
-"""What every `InboxTable` does: the gate's rule, guards, refusals with the present row, transactions."""
+"""The contract that every `InboxTable` must meet: the gate, conditional writes, and transactions."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ STATES: tuple[InboxState, ...] = ("IN_PROGRESS", "COMPLETED", "FAILED", "DEAD_LE
 
 @dataclass
 class Case:
-    """A table, and what lies in it and in the handler's table behind its back.
+    """The inbox table under test, with direct access to its rows and to the handler's table.
 
     Attributes:
         table: The table.
         documents: Name of the handler's own table.
         read: Reads a row.
         document: Reads an item of the handler's table.
-        refuse: Sees to it that a write, at this place in the transaction, is refused; None: all are taken again.
+        refuse: Makes the write at this index of the transaction fail. With None, all writes succeed again.
         write: Adds a new item of the handler's table to a handler's transaction.
     """
 
@@ -65,7 +65,7 @@ class Case:
 
 @pytest.fixture(scope="module")
 def postgres(database: Database) -> Case:
-    """The adapter, in a database of its own."""
+    """The PostgreSQL adapter, with its own database."""
     database.execute(b"CREATE TABLE document (pk text PRIMARY KEY)")
     table = PostgresInbox(database)
     table._taken = itertools.count(1, 0)  # it never deletes expired rows, which it does at a random call otherwise
@@ -93,7 +93,7 @@ def fake() -> Case:
 
 
 def putting(table: str) -> Callable[[Transaction, str], None]:
-    """How handlers write an item that must not exist yet."""
+    """Return a function with which a handler writes an item that must not exist yet."""
     absent = Condition(expression="attribute_not_exists(pk)")
     return lambda tx, name: tx.put(Table(table, partition_key="pk"), {"pk": name}, condition=absent)
 
@@ -128,7 +128,7 @@ LEASES = (0.0, NOW - 0.000001, NOW, NOW + 0.000001, NOW + 60)
 
 
 def gate_agrees(case: Case, before: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> None:
-    """The gate does what the pure rule says, and answers with the row as it was."""
+    """Check that the store's gate follows the in-memory rule, and returns the previous row."""
     reply = case.table.take(wanted, now=now, max_attempts=max_attempts)
     if may_take(before, wanted, now=now, max_attempts=max_attempts):
         after = taken(wanted, before)
@@ -186,7 +186,7 @@ times = st.floats(min_value=0, max_value=4e9, allow_nan=False).map(lambda value:
 
 @dataclass(frozen=True)
 class Corner:
-    """A present row and a wanted one, as far as the gate looks at them."""
+    """The fields that the gate compares, for an existing row and a requested one."""
 
     state: InboxState
     now: float
@@ -229,7 +229,7 @@ def test_the_gate_makes_the_same_decision_as_the_reference_implementation_for_ra
 
 
 def test_the_gate_rejects_a_duplicate_when_the_completed_row_is_expired_but_not_yet_deleted(case: Case) -> None:
-    """DynamoDB removes expired rows when it gets round to it."""
+    """DynamoDB can take days to remove an expired row."""
     before = case.seed(state="COMPLETED", ttl=int(NOW) - 86_400)
     wanted = row_of(key=before.key, attempts=0)
     assert case.table.take(wanted, now=NOW, max_attempts=5) == Refused(before)
@@ -328,7 +328,7 @@ def names_of(number: int) -> list[str]:
 
 
 def writes_of(case: Case, number: int) -> list[TableWrite]:
-    """Writes of a handler, each of an item that must not exist."""
+    """Build a handler's writes, each for an item that must not exist yet."""
     names = [uuid.uuid4().hex for _ in range(number)]
     return [
         TableWrite(
@@ -418,7 +418,7 @@ def test_a_commit_reports_only_the_lost_lease_when_a_write_condition_also_fails(
 
 @pytest.mark.parametrize("number", [0, 2])
 def test_repeating_a_commit_has_no_further_effect(items: Case, number: int) -> None:
-    """The answer to the first may be lost: told by the client token, or by the row that refuses it."""
+    """The first response may be lost. The client token or the stored row shows that the commit succeeded."""
     row, writes = items.seed(lease_until=NOW), writes_of(items, number)
     assert commit(items, row, writes) is None
     assert commit(items, row, writes) in (None, Refused(done(row)))
@@ -495,7 +495,7 @@ def test_unknown_attributes_from_a_newer_version_are_ignored() -> None:
 
 
 def test_the_time_to_live_is_in_epoch_seconds() -> None:
-    """DynamoDB takes milliseconds for a time tens of thousands of years away."""
+    """DynamoDB would read milliseconds as a time tens of thousands of years away."""
     ttl = to_dynamodb(inbox_item(row_of()))[TTL]
     assert ttl == {"N": str(int(NOW) + 86_400)}
     assert int(ttl["N"]) < 10**11
@@ -503,7 +503,7 @@ def test_the_time_to_live_is_in_epoch_seconds() -> None:
 
 @pytest.mark.parametrize("moment", [0.0, 1.0, 1_783_332_930.0, 1_783_332_930.5, 1e-6])
 def test_numbers_are_serialized_in_dynamodbs_canonical_form(moment: float) -> None:
-    """Else a repeated transaction is not the same request to an emulator that compares what it stored."""
+    """Otherwise, the emulator would treat a retried transaction as a different request."""
     number = to_dynamodb(inbox_item(row_of(lease_until=moment)))["leaseUntil"]["N"]
     assert float(number) == moment
     assert not number.endswith(".0")
@@ -511,7 +511,7 @@ def test_numbers_are_serialized_in_dynamodbs_canonical_form(moment: float) -> No
 
 @pytest.mark.parametrize("state", STATES)
 def test_only_unfinished_rows_are_in_the_open_index(state: InboxState) -> None:
-    """One can list what is failed or stuck without scanning."""
+    """This lets operators list failed or stuck rows without a scan."""
     item = to_dynamodb(inbox_item(row_of(state=state, updated_at=1_783_332_930.0)))
     if state == "COMPLETED":
         assert OPEN_SHARD not in item

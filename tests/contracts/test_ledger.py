@@ -1,4 +1,4 @@
-"""What every ledger does: conditional writes with the effect, ordered reads, counts."""
+"""The contract that every ledger must meet: atomic conditional writes, ordered reads, and failure counts."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ NOW = 1_783_332_930.25
 
 @dataclass
 class Case:
-    """A ledger, and what lies in the handler's table behind its back.
+    """The ledger under test, with direct access to the handler's table.
 
     Attributes:
         table: The ledger.
         documents: Name of the handler's own table.
-        document: Whether there is an item in it.
-        refuse: Sees to it that the handler's write is refused.
-        bucket: A bucket that nobody else uses.
+        document: Returns whether that table has an item.
+        refuse: Makes the handler's write fail.
+        bucket: A bucket that no other test uses.
     """
 
     table: LedgerTable
@@ -86,7 +86,7 @@ def real(clients: Clients) -> Case:
 
 @pytest.fixture(params=["fake", pytest.param("dynamodb", marks=pytest.mark.integration)])
 def case(request: pytest.FixtureRequest) -> Case:
-    """Each side in turn, with a bucket of its own."""
+    """Each implementation in turn, with its own bucket."""
     if request.param == "fake":
         ledger = InMemoryLedger()
 
@@ -123,7 +123,7 @@ def test_a_row_reads_back_as_it_was_written(case: Case, changes: dict[str, Any])
 
 @pytest.mark.parametrize("key", ["a", "é" * 512, "/", " ", "😀", "a#b", "\x01\x7f"], ids=ascii)
 def test_unusual_and_long_keys_each_get_their_own_row(case: Case, key: str) -> None:
-    """Keys have up to 1,024 bytes, and so have sort keys."""
+    """S3 keys and DynamoDB sort keys are both limited to 1,024 bytes."""
     row = case.row(key)
     assert case.table.write(row, seen=None, writes=[]) is None
     assert case.table.read(bucket=case.bucket, key=key) == row
@@ -199,7 +199,7 @@ def test_only_one_of_several_concurrent_writes_succeeds(case: Case) -> None:
 
 
 def test_the_failure_count_of_a_message_increases_at_most_once_per_delivery(case: Case) -> None:
-    """The SDK repeats a call whose answer was lost."""
+    """The SDK retries a call whose response was lost."""
     message, count = str(uuid.uuid4()), case.table.count_failure
     received = [1, 2, 2, 5]
     assert [count(message, receive_count=each, expires_at=int(NOW)) for each in received] == [1, 2, 2, 3]
@@ -218,7 +218,7 @@ KEYS = ["a", "a/b", "a/c", "a0", "b", "é", "Z", "\uffff", "😀", *(f"many/{num
 
 
 def test_rows_are_listed_in_utf8_byte_order(case: Case) -> None:
-    """As S3 lists: the order of UTF-8, in which U+FFFF comes before what lies beyond it."""
+    """S3 lists keys in UTF-8 byte order, where U+FFFF comes before higher code points."""
     for key in KEYS:
         assert case.table.write(case.row(key), seen=None, writes=[]) is None
     other = replace(case, bucket=f"bucket-{uuid.uuid4()}")

@@ -1,4 +1,4 @@
-"""What every `MessageQueue` does for those that send."""
+"""The contract that every `MessageQueue` must meet for senders."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from claim_check.testing.queue import InMemoryQueues
 
 @dataclass(frozen=True)
 class Received:
-    """What a test looks at of a received message."""
+    """The fields of a received message that the tests check."""
 
     body: str
     handle: str
@@ -29,14 +29,14 @@ class Received:
 
 @dataclass
 class Case:
-    """A queue, and how messages are received from it."""
+    """The queue under test, and a way to receive its messages."""
 
     queue: MessageQueue
     url: str
     receive: Callable[[], list[Received]]
 
     def receive_all(self) -> list[Received]:
-        """Receive until nothing is left to be seen."""
+        """Receive messages until none are visible."""
         found: list[Received] = []
         while some := self.receive():
             found += some
@@ -177,7 +177,7 @@ def test_a_fifo_queue_delivers_identical_messages_with_different_deduplication_i
     assert [one.body for one in fifo.receive_all()] == ["same", "same"]
 
 
-# FIELD: aws-powertools/powertools-lambda-java#663
+# Regression test for aws-powertools/powertools-lambda-java#663.
 def test_change_visibility_handles_more_than_ten_messages(case: Case) -> None:
     for start in range(0, 30, 10):
         case.queue.send_batch(case.url, messages(30)[start : start + 10])
@@ -187,7 +187,7 @@ def test_change_visibility_handles_more_than_ten_messages(case: Case) -> None:
     assert sorted(one.body for one in again) == sorted(one.body for one in found)
 
 
-# FIELD: NangoHQ/nango#7334
+# Regression test for NangoHQ/nango#7334.
 def test_change_visibility_returns_the_rejected_changes(case: Case) -> None:
     case.queue.send_batch(case.url, messages(2))
     good, *_ = [VisibilityChange(one.handle, 0) for one in case.receive_all()]

@@ -1,4 +1,4 @@
-"""What every `ObjectListing` does."""
+"""The contract that every `ObjectListing` must meet."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ODD_KEYS = ["payloads/a b", "payloads/a+b", "payloads/a%20b", "payloads/é", "pa
 
 @dataclass
 class Case:
-    """A bucket, and how objects come into it."""
+    """The listing under test, and a way to add objects to its bucket."""
 
     listing: ObjectListing
     bucket: str

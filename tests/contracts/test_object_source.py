@@ -1,4 +1,4 @@
-"""What ingesting needs of every `ObjectReader`: exactly the object that is meant, or none."""
+"""Every `ObjectReader` returns either exactly the requested object, or nothing."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ KEY = "a b/é+%.txt"
 
 @dataclass
 class Case:
-    """A bucket.
+    """The reader under test, and its bucket.
 
     Attributes:
-        source: Looks and reads.
-        bucket: Its name.
+        source: The reader.
+        bucket: The bucket's name.
         put: Writes the object; returns its version.
         delete: Removes it, or puts a delete marker on it.
     """
@@ -35,7 +35,7 @@ class Case:
     delete: Callable[[], object]
 
     def read(self, *, version_id: str | None = None, etag: str | None = None) -> bytes | None:
-        """The content; None if there is no such object."""
+        """Return the object's content, or None if it doesn't exist."""
         try:
             opened = self.source.open(bucket=self.bucket, key=KEY, version_id=version_id, etag=etag, checksum=True)
         except MissingPayload:
@@ -45,7 +45,7 @@ class Case:
         return content
 
     def seen(self, *, version_id: str | None = None, etag: str | None = None) -> str | None:
-        """The entity tag; None if there is no such object."""
+        """Return the object's ETag, or None if it doesn't exist."""
         found = self.source.head(bucket=self.bucket, key=KEY, version_id=version_id, etag=etag)
         return None if found is None else found.etag
 
@@ -59,7 +59,7 @@ class Case:
     ]
 )
 def case(request: pytest.FixtureRequest) -> Case:
-    """Each side in turn, with and without versions."""
+    """Each implementation in turn, with and without versioning."""
     kind, side = request.param.split(", ")
     return _case(request, side, versioned=kind == "versioned")
 
@@ -112,7 +112,7 @@ def test_head_and_open_return_the_version_etag_size_and_metadata(case: Case) -> 
 
 
 def test_an_object_is_read_only_if_its_etag_still_matches(case: Case) -> None:
-    """Never new bytes under an old sequencer."""
+    """Otherwise, new content would be processed under an old event's sequencer."""
     case.put(b"one")
     assert case.read(etag=etag_of(b"one")) == b"one"
     assert case.seen(etag=etag_of(b"one")) == etag_of(b"one")

@@ -1,4 +1,4 @@
-"""What every `ObjectStore` does."""
+"""The contract that every `ObjectStore` must meet."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ PARTS = (b"first part, " * 500_000, b"last part")
 
 @dataclass
 class Case:
-    """A store with a bucket, and how its objects are removed behind its back."""
+    """The store under test, its bucket, and a way to delete objects directly."""
 
     store: ObjectStore
     bucket: str
@@ -39,7 +39,7 @@ class Case:
     def put(
         self, key: str, content: bytes, body: bytes | IO[bytes] | None = None, sha256: str | None = None
     ) -> str | None:
-        """Write an object; by default the right way."""
+        """Write an object. The default arguments are valid."""
         return self.store.put_if_absent(
             bucket=self.bucket,
             key=key,
@@ -54,7 +54,7 @@ class Case:
         return self.store.start_upload(bucket=self.bucket, key=key, content_type="text/csv", metadata=METADATA)
 
     def part(self, key: str, upload_id: str, number: int, content: bytes, sha256: str | None = None) -> UploadedPart:
-        """Write a part; by default the right way."""
+        """Upload a part. The default arguments are valid."""
         return self.store.upload_part(
             bucket=self.bucket,
             key=key,
@@ -73,7 +73,7 @@ class Case:
         )
 
     def upload(self, key: str, contents: tuple[bytes, ...] = ()) -> str | None:
-        """Upload an object of parts from start to completion."""
+        """Run a complete multipart upload."""
         upload_id, contents = self.start(key), contents or PARTS
         parts = [self.part(key, upload_id, number, content) for number, content in enumerate(contents, 1)]
         return self.complete(key, upload_id, parts, sum(map(len, contents)))
@@ -213,7 +213,7 @@ def test_a_multipart_upload_becomes_visible_only_when_completed(case: Case) -> N
     body.close()
 
 
-# FIELD: floci-io/floci#3083
+# Regression test for floci-io/floci#3083.
 @pytest.mark.parametrize("contents", [PARTS, (b"one part",)])
 def test_a_multipart_object_has_no_sha256(case: Case, contents: tuple[bytes, ...]) -> None:
     case.upload("k", contents)
@@ -310,7 +310,7 @@ def test_a_completed_upload_has_a_version(versioned: Case) -> None:
 
 
 def test_parts_of_one_file_can_be_uploaded_in_parallel(case: Case) -> None:
-    """Real requests that read one open file in turns."""
+    """The requests are real, and take turns reading one open file."""
     content = bytes(range(256)) * 80_000
     store = PayloadWriter(
         case.store,
@@ -331,7 +331,7 @@ def test_parts_of_one_file_can_be_uploaded_in_parallel(case: Case) -> None:
     body.close()
 
 
-# FIELD: boto/botocore#1245
+# Regression test for boto/botocore#1245.
 def test_reading_zero_bytes_or_past_the_end_returns_empty_bytes(case: Case) -> None:
     case.put("k", b"abc")
     body = case.store.open(bucket=case.bucket, key="k", version_id=None).body

@@ -1,4 +1,4 @@
-"""What every `OutboxStore` does: leases, fenced writes, heads of groups; and transactions that commit rows."""
+"""The contract that every `OutboxStore` must meet: leases, fenced writes, group order, and transactions."""
 
 from __future__ import annotations
 
@@ -39,12 +39,12 @@ UNTIL = NOW + 60.5
 
 @dataclass
 class Case:
-    """A table, and a look behind its back.
+    """The outbox table under test, with direct access to its stored data.
 
     Attributes:
         table: The table.
         group: Reads a group's item.
-        inserted: Keys of what was inserted, as the stream tells, in order per item.
+        inserted: Returns the keys of the inserts that the stream reports, in order for each item.
     """
 
     table: OutboxStore
@@ -53,7 +53,7 @@ class Case:
     runtime: Runtime = field(default_factory=lambda: ManualClock().runtime(new_id=lambda: uuid.uuid4().hex))
 
     def stage(self, *rows: OutboxRow) -> None:
-        """Commit rows with their places in their groups."""
+        """Commit rows, and add them to their groups."""
         with self.table.transaction(self.runtime) as tx:
             for row in rows:
                 self.table.stage(row, tx)
@@ -82,7 +82,7 @@ def fake() -> Case:
 
 @pytest.fixture(scope="module")
 def postgres(database: Database) -> Case:
-    """The adapter, in a database of its own."""
+    """The PostgreSQL adapter, with its own database."""
 
     def group(key: str) -> Group | None:
         found = database.execute(
@@ -96,7 +96,7 @@ def postgres(database: Database) -> Case:
 
 @pytest.fixture(scope="module")
 def real(clients: Clients) -> Case:
-    """The adapter, on a table of its own."""
+    """The DynamoDB adapter, with its own table."""
     stream: Any = {"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
     client, name = clients.dynamodb, create_table(clients, StreamSpecification=stream)
 
@@ -287,7 +287,7 @@ def test_changed_rows_are_found_by_time_and_tenant(case: Case) -> None:
 
 
 def leased(items: Case, *rows: OutboxRow, owner: str = "me") -> str:
-    """The key of a group whose rows are staged, and which is leased."""
+    """Stage a group's rows, lease the group, and return its key."""
     items.stage(*rows)
     key = rows[0].group_key or ""
     found = items.requests.lease_group(key, owner=owner, now=NOW, until=UNTIL)
@@ -385,10 +385,10 @@ def test_staging_an_event_removes_the_ttl_from_the_item_of_an_empty_fifo_group(r
 
 
 class Hand:
-    """A run of a relay, as far as the rows of one test go."""
+    """One run of a relay, limited to the rows of one test."""
 
     def __init__(self, case: Case, *rows: OutboxRow, now: float = NOW, on_poison: OnPoison = "block") -> None:
-        """Begin; its leases end after a minute."""
+        """Start a run whose leases expire after a minute."""
         self._ours = [row.key for row in rows]
         run = Run(
             owner=uuid.uuid4().hex,
@@ -401,7 +401,7 @@ class Hand:
         self.leases = case.table.leases(run)
 
     def next(self) -> list[str]:
-        """Keys of the rows that are to be sent now."""
+        """Return the keys of the rows that are ready to send."""
         return [row.key for row in self.leases.next() if row.key in self._ours]
 
 

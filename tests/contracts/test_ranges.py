@@ -23,7 +23,7 @@ def s3(clients: Clients) -> Mock:
 
 @pytest.fixture
 def store(s3: Mock, monkeypatch: pytest.MonkeyPatch) -> PayloadStore:
-    """From 4,000 bytes, it reads three ranges of 1,000 ahead."""
+    """A store that reads ahead by three 1,000-byte ranges, for objects of 4,000 bytes or more."""
     monkeypatch.setattr("claim_check.aws.s3.RANGES_FROM_BYTES", 4000)
     for name, value in (("RANGE_BYTES", 1000), ("PIECE_BYTES", 300)):
         monkeypatch.setattr(ranges, name, value)

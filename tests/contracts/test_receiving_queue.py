@@ -1,4 +1,4 @@
-"""What every `MessageQueue` does for those that receive."""
+"""The contract that every `MessageQueue` must meet for receivers."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def test_delete_batch_handles_more_than_ten_messages(case: Case) -> None:
     assert sorted(one.body for one in case.receive()) == sorted(one.body for one in found[23:])
 
 
-# FIELD: co-go/sqs-extended-client-go#153
+# Regression test for co-go/sqs-extended-client-go#153.
 def test_delete_batch_returns_rejected_handles_and_deletes_the_rest(case: Case) -> None:
     case.send("a", "b")
     first, second = case.receive()

@@ -1,4 +1,4 @@
-"""What every checkpoint of a reconciliation does."""
+"""The contract that every reconciliation checkpoint must meet."""
 
 from __future__ import annotations
 

@@ -66,7 +66,7 @@ def test_the_newest_snapshot_wins_when_loads_overlap(database, url, days):
     all_loaded = Barrier(len(days), timeout=60)
 
     def overlapping(message, tx):
-        """Every load is committed before any handler goes on."""
+        """Every load is committed before any handler continues."""
         load_items = tx.load
 
         def load_and_wait(items, apply):

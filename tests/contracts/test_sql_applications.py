@@ -32,7 +32,7 @@ UNUSUAL_TEXT = "12 € is 100% of :price, %(key)s and $1 \\ '"
 
 
 class Base(DeclarativeBase):
-    """Of the application's models."""
+    """The base class of the application's models."""
 
 
 class Order(Base):
@@ -56,7 +56,7 @@ def assert_untouched(world):
 
 @pytest.fixture(scope="module")
 def address(database):
-    """The arguments of a connection to a database with the application's table."""
+    """The connection arguments for a database that has the application's table."""
     database.execute(b"CREATE TABLE orders (id text PRIMARY KEY, position bigserial)")
     with database.connection() as own:
         return {"host": own.info.host, "port": own.info.port, "dbname": own.info.dbname, "user": own.info.user}
@@ -89,7 +89,7 @@ def url_of(address, driver):
 
 @pytest.fixture(scope="module")
 def django_order(address):
-    """A model of Django. Its settings last as long as the process, so no other module can use Django."""
+    """A Django model. Django's settings last as long as the process, so no other module can use Django."""
     default = {
         "ENGINE": "django.db.backends.postgresql",
         "NAME": address["dbname"],

@@ -28,7 +28,7 @@ def proxy(database):
 
 
 def deliver(proxy, use):
-    """Deliver a message to a function of its connection; returns whether it was processed."""
+    """Deliver a message to a function that takes the connection, and return whether it was processed."""
     url, _ = proxy
     world = Fakes()
     world.send()

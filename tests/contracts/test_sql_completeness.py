@@ -1,4 +1,4 @@
-"""A completed event has all its writes, whatever ends the transaction of its handler, and with SQLAlchemy."""
+"""A completed event has all its writes, however its handler's transaction ends, including with SQLAlchemy."""
 
 import gc
 from contextlib import suppress
@@ -35,7 +35,7 @@ def tables(database):
 
 @pytest.fixture
 def deliver(database):
-    """Delivers a new message to a function of the transaction; returns its inbox row and the ids of all uploads."""
+    """Delivers a new message to a function that takes the transaction. Returns its inbox row and all upload IDs."""
 
     def run(steps):
         def handle(_, tx):

@@ -36,7 +36,7 @@ def authority():
 
 @pytest.fixture
 def behind_tls(postgres_server, database, authority):
-    """Opens the database under a name; returns it, and what its connections send."""
+    """Opens the database by a host name, and returns it with the bytes that its connections send."""
     ((name,),) = database.execute(b"SELECT current_database()")
 
     def open_database(host, options="sslmode=require", *, certified=None):
@@ -50,7 +50,7 @@ def behind_tls(postgres_server, database, authority):
 
 @pytest.fixture
 def authority_of_rds(authority, tmp_path, monkeypatch):
-    """Adds the authority of the test to the certificates that come with the library."""
+    """Adds the test's certificate authority to the library's bundled certificates."""
     bundle = tmp_path / "bundle.pem"
     bundle.write_bytes(postgres_tls.BUNDLE.read_bytes() + authority.cert_pem.bytes())
     monkeypatch.setattr(postgres_tls, "BUNDLE", bundle)

@@ -1,4 +1,4 @@
-"""What PostgreSQL reads for a relay or a command, at ten times the rows; also if its statistics are outdated."""
+"""How much PostgreSQL reads for a relay or a command when a table grows tenfold, even with outdated statistics."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def orders(database: Database) -> None:
 
 
 def begin(database: Database) -> None:
-    """Tables with finished work, which is all that their statistics know."""
+    """Set up tables whose statistics cover only finished work."""
     tables.empty(database)
     fill_inbox(database, ROWS, age=86_400)
     fill_outbox(database, ROWS, state="SENT", groups=100)

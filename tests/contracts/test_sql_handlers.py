@@ -1,4 +1,4 @@
-"""Handlers do anything with their connection: what they have written is committed with the message, or none of it."""
+"""Whatever a handler does with its connection, either all of its writes commit with the message, or none do."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from tests.support.harness import Fakes
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 Step: TypeAlias = Callable[[Any, Iterator[int]], list[int]]
-"""Does something with a connection, and returns the new numbers that it has written."""
+"""A function that uses a connection, and returns the numbers that it inserted."""
 
 
 def insert(connection: Any, new: Iterator[int]) -> list[int]:
-    """The usual step, of which the others are made."""
+    """Insert a row. The other steps build on this one."""
     number = next(new)
     connection.execute("INSERT INTO written VALUES (%s)", [number])
     return [number]
@@ -45,7 +45,7 @@ def within(enter: Callable[[Any], Any], *steps: Step) -> Step:
 
 
 def in_a_thread(connection: Any, new: Iterator[int]) -> list[int]:
-    """Another thread inserts."""
+    """Insert a row from another thread."""
     found: list[int] = []
     thread = Thread(target=lambda: found.extend(insert(connection, new)))
     thread.start()
@@ -89,7 +89,7 @@ def execute(text: str) -> Step:
 
 
 def insert_unnoticed(connection: Any, new: Iterator[int]) -> list[int]:
-    """The command tag is that of a query."""
+    """Insert a row with a statement that PostgreSQL reports as a query."""
     number = next(new)
     connection.execute("WITH added AS (INSERT INTO written VALUES (%s)) SELECT 1", [number])
     return [number]

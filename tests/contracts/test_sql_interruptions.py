@@ -227,7 +227,7 @@ def test_catching_the_librarys_lock_timeout_still_fails_the_commit(database, man
 
 @pytest.fixture
 def stale_outbox(url):
-    """An outbox with three connections to a server that only reads. New connections reach the writer."""
+    """An outbox with three connections to a read-only server. New connections reach the writer."""
     options = ["-c default_transaction_read_only=on"] * 3
 
     def connect():

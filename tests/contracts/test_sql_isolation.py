@@ -68,7 +68,7 @@ class LongJob:
             tx.connection.execute(CONFLICT)
 
     def spend(self, seconds):
-        """Let time pass, with heartbeats and with the other worker's tries."""
+        """Advance the clock, while heartbeats run and the other worker tries to take the event."""
         for _ in range(seconds // 20):
             self.world.clock.advance(20)
             self.held.extend(LEASE_SECONDS)

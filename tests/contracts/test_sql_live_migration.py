@@ -1,4 +1,4 @@
-"""Tables of release 0.2 that are in use: this version works with them, and adds its indexes without blocking writes."""
+"""This version works with tables from release 0.2, and adds its indexes without blocking their writes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The tables in PostgreSQL: created once, updated as a whole, and used by older versions and restricted roles."""
+"""The PostgreSQL tables are created once, migrate atomically, and work with older versions and restricted roles."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ Connect = Callable[..., Database]
 
 @pytest.fixture
 def empty(postgres_server: EmbeddedPostgres, database: Database) -> Iterator[Connect]:
-    """Opens a database without tables, as a role."""
+    """Opens an empty database as the given role."""
     database.execute(DROP)
     ((name,),), opened = database.execute(b"SELECT current_database()"), list[Database]()
 
@@ -54,7 +54,7 @@ def empty(postgres_server: EmbeddedPostgres, database: Database) -> Iterator[Con
 
 
 def use(database: Database) -> None:
-    """What a consumer and an outbox do with their tables."""
+    """Use the tables as a consumer and an outbox do."""
     row, message = row_of("FAILED", key=uuid.uuid4().hex), outbox_row()
     inbox, outbox = PostgresInbox(database), PostgresOutbox(database)
     assert inbox.replace(row, guard=None) is None
@@ -148,7 +148,7 @@ def test_no_read_reports_a_missing_table_as_an_outage(empty: Connect) -> None:
 
 
 def test_aurora_dsql_gets_the_same_tables_as_postgresql(empty: Connect) -> None:
-    """As far as PostgreSQL can show it: it has no ASYNC, which is an index that is built in the background."""
+    """PostgreSQL can verify only part of this, because it lacks the ASYNC keyword for background index builds."""
     database = empty()
     migrate(database)
     expected = database.execute(COLUMNS)
@@ -180,7 +180,7 @@ def test_aurora_dsql_gets_one_schema_change_per_transaction(empty: Connect, monk
 
 
 def test_the_documented_query_returns_an_events_status_for_each_consumer(empty: Connect) -> None:
-    """Each consumer has a row. Attempts are those before the message was dead-lettered."""
+    """Each consumer has its own row, which counts the attempts made before the message was dead-lettered."""
     database = empty()
     migrate(database)
     statuses: dict[InboxState, tuple[str, int]] = {

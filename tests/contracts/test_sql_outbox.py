@@ -95,7 +95,7 @@ def test_outbox_event_staged_by_a_handler_commits_or_rolls_back_with_the_handler
 
 
 def test_staging_needs_no_second_connection(world: SqlWorld) -> None:
-    """The number of connections is what the constructs count: one for each message that is processed."""
+    """The constructs budget one connection for each message that's being processed."""
     with world.connection(autocommit=True) as only:
         world.table = PostgresOutbox(Database(iter([only]).__next__))  # type: ignore[assignment]  # as above
         outbox = world.outbox()

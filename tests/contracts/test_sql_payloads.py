@@ -1,4 +1,4 @@
-"""A handler that writes to PostgreSQL reads its payload alike at every size, and never downloads in a transaction."""
+"""A PostgreSQL handler reads payloads of every size the same way, and never downloads during a transaction."""
 
 import csv
 import threading
@@ -48,12 +48,12 @@ def world(database, monkeypatch):
 
 
 def report(rows):
-    """The large one has 2 MB in long rows, since some handlers make a statement for each row."""
+    """The large report has 2 MB of long rows, because some handlers run a statement for each row."""
     return sales_csv(rows).replace(b" in stock", b" in stock" * (41 if rows == LARGE else 1))
 
 
 def deliver(world, database, handler, **settings):
-    """The number of rows and their sum afterwards."""
+    """Deliver a report, and return the number of stored rows and their sum."""
     world.deliver(world.consumer(handler, table=PostgresInbox(database), **settings), remaining=600)
     assert world.open_transactions == {0}
     return next(iter(database.execute(b"SELECT count(*), coalesce(sum(cents), 0) FROM sale")))

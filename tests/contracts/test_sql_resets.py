@@ -48,7 +48,7 @@ def url(database):
 
 @pytest.fixture
 def open_pool(url):
-    """Opens a pool whose connections begin with some statements."""
+    """Opens a pool whose connections first run the given statements."""
 
     def open_with(*statements, url=url, dsql=False, kind=OwnDatabase):
         def connect():
@@ -64,12 +64,12 @@ def open_pool(url):
 
 
 def deliver(pool, use):
-    """Deliver a new message to a function of its connection; returns whether it was processed."""
+    """Deliver a new message to a function that takes the connection, and return whether it was processed."""
     return deliver_to(pool, lambda tx: use(tx.connection))
 
 
 def deliver_to(pool, use):
-    """The same for a function of its transaction."""
+    """Like `deliver`, but the function takes the transaction."""
     pool.execute(b"DELETE FROM claim_check.inbox")
     world = Fakes()
     world.send()

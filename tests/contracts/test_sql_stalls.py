@@ -1,4 +1,4 @@
-"""A worker holds locks of PostgreSQL only while it is alive, and only an outage of the database costs no attempt."""
+"""A worker holds PostgreSQL locks only while it's alive, and only a database outage refunds an attempt."""
 
 import threading
 from contextlib import closing, contextmanager, nullcontext, suppress

@@ -1,4 +1,4 @@
-"""Handlers that write to PostgreSQL: one transaction with the inbox row, whatever goes wrong."""
+"""A handler's PostgreSQL writes commit in one transaction with the inbox row, whatever goes wrong."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def insert(message: Message, tx: Transaction) -> None:
 
 
 def insert_x(tx: Transaction) -> None:
-    """A row without a look at the message."""
+    """Insert a row without reading the message."""
     tx.connection.execute("INSERT INTO upload VALUES ('x', 1)")
 
 
@@ -70,7 +70,7 @@ class Pipeline:
         self.table = PostgresInbox(database)
 
     def deliver(self, handler: Handler, sent: Sent | None = None, *, remaining: float = 60) -> list[str]:
-        """Returns the ids of uploads, after one delivery of a new message."""
+        """Deliver a new message once, and return the IDs of the stored uploads."""
         self.sent = sent or self.world.send()
         with suppress(InfrastructureUnavailable):
             self.world.deliver(self.world.consumer(handler, table=self.table), remaining=remaining)
@@ -156,7 +156,7 @@ def test_a_swallowed_statement_error_fails_the_commit(pipeline: Pipeline) -> Non
 
 
 def test_a_statement_after_a_swallowed_error_counts_as_a_failed_attempt(pipeline: Pipeline) -> None:
-    """It was refunded, and so repeated forever."""
+    """If the attempt were refunded, the message would be retried forever."""
 
     def go_on(_: Message, tx: Transaction) -> None:
         with suppress(psycopg.Error):
@@ -223,7 +223,7 @@ def test_connection_attributes_set_by_a_handler_do_not_affect_the_next_message(p
 def test_search_path_and_temp_tables_are_reset_before_the_next_message_is_handled(
     pipeline: Pipeline, statement: Any
 ) -> None:
-    """It would write into the schema of another tenant, for instance."""
+    """Otherwise, the next handler could write to another tenant's schema."""
 
     def change(message: Message, tx: Transaction) -> None:
         message.read()
@@ -253,7 +253,7 @@ def test_a_transaction_restarted_after_a_rollback_still_has_its_timeouts(pipelin
 
 
 def test_threads_of_a_handler_share_its_transaction(pipeline: Pipeline) -> None:
-    """Those that outlive it write nothing into the transaction of another message."""
+    """A thread that outlives its handler can't write in another message's transaction."""
     kept: list[psycopg.Connection[Any]] = []
 
     def share(message: Message, tx: Transaction) -> None:
@@ -274,7 +274,7 @@ def test_threads_of_a_handler_share_its_transaction(pipeline: Pipeline) -> None:
 
 
 def test_an_unfinished_result_stream_does_not_block_recording_the_failure(pipeline: Pipeline) -> None:
-    """The error keeps the handler's variables, and so the stream, which holds a lock of psycopg's."""
+    """The exception references the handler's variables, including the stream, which holds a psycopg lock."""
 
     def stop(message: Message, tx: Transaction) -> None:
         message.read()
@@ -323,7 +323,7 @@ def test_an_event_that_postgresql_cannot_store_is_dead_lettered(pipeline: Pipeli
 
 @FORKS_WITH_THREADS
 def test_a_forked_process_opens_connections_of_its_own(database: Database) -> None:
-    """With those of its parent it would read the parent's rows."""
+    """With its parent's connections, the child would receive the parent's query results."""
     ((before,),) = database.execute(b"SELECT pg_backend_pid()")
     reader, writer = os.pipe()
     if (child := os.fork()) == 0:
@@ -341,7 +341,7 @@ def test_a_forked_process_opens_connections_of_its_own(database: Database) -> No
 def test_a_read_only_error_after_a_failover_raises_unavailable(
     database: Database, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They lead to a server that only reads."""
+    """The pooled connections lead to a read-only server."""
     database.execute(b"SELECT 1")
     monkeypatch.setattr(database, "close", lambda: None)
     with pytest.raises(Unavailable, match="25006"):
@@ -349,7 +349,7 @@ def test_a_read_only_error_after_a_failover_raises_unavailable(
 
 
 def test_a_single_statement_is_retried_after_a_serialization_failure(database: Database) -> None:
-    """Aurora DSQL refuses the later of two transactions that changed a row."""
+    """Aurora DSQL rejects the later of two transactions that changed a row."""
     database.execute(b"CREATE SEQUENCE tries")
     database.execute(b"""
         CREATE FUNCTION conflict(until int) RETURNS int LANGUAGE plpgsql AS $$ BEGIN
@@ -539,7 +539,7 @@ def test_the_documented_handlers_write_in_the_transaction(pipeline: Pipeline, ex
 def test_the_documented_example_test_passes_twice_in_one_database(
     postgres_server: EmbeddedPostgres, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Twice, in one database."""
+    """The example runs twice against the same database."""
     monkeypatch.setenv("TEST_DATABASE", postgres_server.url)
     example = load("postgres/test_invoices.py")
     example.test_an_invoice_is_stored_once_despite_a_crash()

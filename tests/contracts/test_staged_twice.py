@@ -37,7 +37,7 @@ class DynamoDb:
         return sorted(write.key["id"] for write in self.outbox.writes if write.table == "rows")
 
     def deliver(self, handler):
-        """One more message, with one attempt; returns the reasons of all dead letters."""
+        """Deliver another message with one attempt, and return the reasons of all dead letters."""
         self.world.send()
         self.world.settle(lambda: self.world.consumer(handler, max_attempts=1, **self.options))
         return [code for _, code in self.world.dead_lettered()]

@@ -1,4 +1,4 @@
-"""``claim-check status`` names each session of PostgreSQL that blocks handlers once."""
+"""``claim-check status`` lists each PostgreSQL session that blocks handlers exactly once."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.integration
 def test_status_reports_a_lock_holder_once_with_the_count_of_all_waiters(
     database: Database, postgres_server: EmbeddedPostgres, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A user sees since when its own sessions wait, and only a superuser sees that of others."""
+    """A user can see how long its own sessions have waited, but only a superuser can see that for other users."""
     ((name,),) = database.execute(b"SELECT current_database()")
     database.execute(b"CREATE ROLE first_waiter LOGIN; CREATE ROLE second_waiter LOGIN")
     url = postgres_server.url.replace("/postgres?", f"/{name}?")

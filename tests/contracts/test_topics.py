@@ -158,7 +158,7 @@ def publish(clients: Clients, destination: str, name: str, events: list[Event]) 
 
 
 def received(clients: Clients, queue_url: str, count: int) -> list[str]:
-    """Identities of the events that arrive in a queue, in order."""
+    """Return the identities of the events that arrive in a queue, in order."""
     found: dict[str, str] = {}
 
     def complete() -> bool:
@@ -181,7 +181,7 @@ EVENTS = [
 
 @pytest.mark.integration
 def test_a_topic_delivers_a_batch_to_each_queue(clients: Clients, name: str, queues: list[str]) -> None:
-    """Twelve events of 30 KB: more than ten entries, and more than the 256 KiB of one call."""
+    """Twelve 30 KB events exceed both limits of a call: ten entries, and 256 KiB."""
     sns: Any = clients.client("sns")
     topic = sns.create_topic(Name=name)["TopicArn"]
     for queue in queues:

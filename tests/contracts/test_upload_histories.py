@@ -30,7 +30,7 @@ WHOLE_FILES = [sorted(tuple(map(int, line.split(b","))) for line in content.spli
 
 
 class Memory:
-    """The inbox of the world, and what has been applied."""
+    """The in-memory inbox, and the writes that have been applied."""
 
     def __init__(self, world):
         self.world = world
@@ -72,10 +72,10 @@ class Postgres:
 
 
 class Crashing:
-    """An inbox whose writes can be the last thing that a process does, before or after they take effect."""
+    """An inbox that can crash the process just before or after a write takes effect."""
 
     def __init__(self, inbox, faults):
-        """Let the writes of ``inbox`` count among ``faults``."""
+        """Route the writes of ``inbox`` through ``faults``."""
         self._inbox = inbox
         self._faults = faults
 
@@ -90,10 +90,10 @@ class Crashing:
 
 
 class History(PartnerWorld):
-    """One file, and what may happen to it."""
+    """One file, and the actions that a random history can take on it."""
 
     def __init__(self, folder, seed, *, versioned, make_store):
-        """The first upload may be from before the option."""
+        """The first upload may happen before the option is set."""
         self.random = Random(seed)
         super().__init__(folder, versioned=versioned, handler=self.load)
         self._tokens = iter(lambda: uuid4().hex[:24], None)  # DynamoDB remembers those of other histories
@@ -132,13 +132,13 @@ class History(PartnerWorld):
         step()
 
     def upload_any(self):
-        """Its notification may be lost, or come later."""
+        """Upload a file. Its notification may be lost or delayed."""
         self.notifications.append(self.put(self.random.choice(CONTENTS)))
         if self.random.random() < 0.6:
             self.send_body(self.notifications[-1])
 
     def notify_again(self):
-        """A late or repeated notification."""
+        """Send a late or duplicate notification."""
         if self.notifications:
             self.send_body(self.random.choice(self.notifications))
 
@@ -148,7 +148,7 @@ class History(PartnerWorld):
             self.deliver(self.consumer(self.load, **self.options), count=self.random.randint(1, 3))
 
     def crash(self):
-        """An invocation that dies at one of its calls."""
+        """Run an invocation that crashes at one of its calls."""
         when = self.random.choice(["before", "after"])
         self.faults.fail(
             self.random.choice(["replace", "take", "complete"]), Crash(), when=when, skip=self.random.randrange(3)
@@ -157,7 +157,7 @@ class History(PartnerWorld):
         self.faults.clear()
 
     def redrive_with_checks(self):
-        """``dlq redrive --go``."""
+        """Redrive as ``dlq redrive --go`` does."""
         self.redriver(canary_seconds=None, settle_seconds=0).run()
 
 
@@ -169,7 +169,7 @@ class History(PartnerWorld):
     ]
 )
 def stores(request):
-    """What makes a store, and how many histories it gets."""
+    """A factory for each kind of store, and the number of histories to run on it."""
     if request.param == "dynamodb":
         return lambda world: DynamoDb(world, request.getfixturevalue("clients")), effort(150, sample=8)
     if request.param == "postgres":

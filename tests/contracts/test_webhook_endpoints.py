@@ -1,4 +1,4 @@
-"""Endpoints of webhooks: the fake of the unit tests, and DynamoDB."""
+"""The in-memory and DynamoDB tables of webhook endpoints behave the same way."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def real(clients: Clients) -> DynamoDbEndpoints:
 
 
 def breaker(items, now, *, attempt=2, age=0.0):
-    """The breaker of `ONE`, as a delivery sees it now."""
+    """Return the circuit breaker of `ONE`, as a delivery would see it now."""
     endpoint = items.find(TENANT, ONE.endpoint_id)
     return Breaker(items, endpoint, delivery_id="d", attempt=attempt, published_at=now - age)
 

@@ -89,7 +89,7 @@ def test_a_dramatiq_worker_reads_a_stored_payload(file: Path, capsys: pytest.Cap
     assert capsys.readouterr().out == "3 lines\n"
 
 
-# FIELD: aws-powertools/powertools-lambda-python#1615 (large messages in a batch processor)
+# Regression test for aws-powertools/powertools-lambda-python#1615, about large messages in a batch processor.
 def test_a_powertools_batch_handler_reads_a_claim_and_rejects_a_forged_one(
     payloads: PayloadStore, capsys: pytest.CaptureFixture[str]
 ) -> None:

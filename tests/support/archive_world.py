@@ -1,4 +1,4 @@
-"""A world with an archive job, each time in a new process, and views of its dead-lettered messages."""
+"""Helpers that run the archive job on fakes, and inspect the DLQ and the archive."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.harness import CONSUMER, TTL_SECONDS, Fakes
 
 DAY = DAY_SECONDS
 AFTER = 12 * DAY
-"""Age from which the job archives here: a retention of 14 days less a margin of two."""
+"""The age at which the job archives a message: 14 days of retention, minus a margin of two."""
 
 REMAINING = 900.0
 
@@ -45,7 +45,7 @@ class ArchiveWorld(Fakes):
         self._attempts = itertools.count(1)
 
     def job(self, *, parallel: int = 1, archive: bool = True, inbox: bool = True, dlq: bool = True) -> DeadLetterJob:
-        """The job in a new process; without threads by default."""
+        """Create the job, as a cold start would. By default, it uses no threads."""
         settings = DeadLetterSettings(
             consumer=CONSUMER,
             dlq_url=self.dlq_url if dlq else None,
@@ -62,7 +62,7 @@ class ArchiveWorld(Fakes):
         )
 
     def bury(self, body: str = "{}", *, code: str = "HandlerFailed", group: str | None = None) -> str:
-        """Put a dead-lettered copy into the DLQ, behind the back of `faults`; returns SQS's id of it there."""
+        """Put a dead letter into the DLQ, bypassing `faults`, and return its SQS message ID."""
         delivery = Delivery(
             sqs_message_id=f"first-{next(self._identities)}",
             receipt_handle="",
@@ -76,24 +76,24 @@ class ArchiveWorld(Fakes):
         return result.sqs_message_id
 
     def dead(self) -> list[str]:
-        """Ids of what is in the DLQ, hidden or not."""
+        """Return the IDs of the messages in the DLQ, including hidden ones."""
         return [one.sqs_message_id for one in self.queue.messages(self.dlq_url)]
 
     def receivable(self) -> list[str]:
-        """Ids of what anybody could receive from the DLQ now."""
+        """Return the IDs of the messages that can be received from the DLQ now."""
         now = self.clock.now()
         return [one.sqs_message_id for one in self.queue.messages(self.dlq_url) if one.visible_at <= now]
 
     def archived_messages(self) -> list[ArchivedMessage]:
-        """What the archive holds, oldest first, behind the back of `faults`."""
+        """Return the archived messages, oldest first, bypassing `faults`."""
         return [decode_archived(content) for _, content in sorted(self.archive.objects.items())]
 
     def archived(self) -> list[str]:
-        """Ids of what the archive holds, oldest first."""
+        """Return the IDs of the archived messages, oldest first."""
         return [message.id for message in self.archived_messages()]
 
     def everywhere(self) -> dict[str, Delivery]:
-        """Each dead-lettered message once, by its id, whether it is in the DLQ, in the archive or in both."""
+        """Return each dead letter by its ID, whether it's in the DLQ, in the archive, or in both."""
         return {delivery.sqs_message_id: delivery for delivery in self._both()}
 
     def _both(self) -> Iterator[Delivery]:
@@ -111,7 +111,7 @@ class ArchiveWorld(Fakes):
             )
 
     def redrive_all(self) -> list[str]:
-        """Send each dead-lettered message back once, then empty both places: what the operator's command does."""
+        """Redrive each dead letter once, and then empty the DLQ and the archive, as the CLI does."""
         sent = [self._send_back(delivery) for delivery in self.everywhere().values()]
         self.archive.objects.clear()
         self.queue._queue(self.dlq_url).messages.clear()

@@ -34,7 +34,7 @@ class BlockingPipeline:
         monkeypatch.setattr("time.time", world.clock.now)
 
     def consumer(self, handler):
-        """A new process with the current settings."""
+        """Create a consumer with the current settings, as a cold start would."""
         rules = {name: getattr(self.settings, name) for name in ("foreign", "event_types", "tenants")}
         return self.world.consumer(handler, dead_letter=False, decoder=self.decoder, **rules)
 

@@ -38,7 +38,7 @@ _FONTS = f"""<?xml version="1.0"?><!DOCTYPE fontconfig SYSTEM "fonts.dtd">
 
 
 def make(target: str) -> None:
-    """Make a target of the Makefile, also while make runs the tests."""
+    """Build a Makefile target, even if Make is running the tests."""
     outside = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL", "MFLAGS"}}
     made = subprocess.run(["make", target], cwd=ROOT, env=outside, capture_output=True, text=True, check=False)  # noqa: S607 - ours
     assert made.returncode == 0, made.stdout + made.stderr
@@ -46,7 +46,7 @@ def make(target: str) -> None:
 
 @cache
 def unpack() -> Path:
-    """The browser's program; installed and unpacked by one test process at a time."""
+    """Return the browser's executable. Only one test process at a time installs and unpacks it."""
     if sys.platform != "linux":
         pytest.skip("this build of Chromium runs only on Linux")
     with (ROOT / "Makefile").open() as lock:
@@ -116,7 +116,7 @@ class Browser:
             self._call("Input.dispatchKeyEvent", type=kind, key="Enter", text="\r", windowsVirtualKeyCode=13)
 
     def tab_to(self, text: str) -> None:
-        """Press the Tab key until the link, button or field that begins with a text has the focus."""
+        """Press Tab until the focus is on the link, button, or field that begins with the given text."""
         for _ in range(200):
             for kind in ("rawKeyDown", "keyUp"):
                 self._call("Input.dispatchKeyEvent", type=kind, key="Tab", windowsVirtualKeyCode=9)
@@ -140,7 +140,7 @@ class Browser:
         self._call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
 
     def prefer(self, color_scheme: str) -> None:
-        """Be ``light`` or ``dark``, on the screen of a laptop."""
+        """Emulate a laptop screen with the ``light`` or ``dark`` color scheme."""
         self._call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": color_scheme}])
         self.resize(1200, 640)
 
@@ -148,7 +148,7 @@ class Browser:
         return base64.b64decode(self._call("Page.captureScreenshot")["data"])
 
     def wait(self, expression: str, meanwhile: Callable[[], None] = lambda: None) -> Any:
-        """The value of an expression as soon as it is true."""
+        """Wait until an expression is truthy, and return its value."""
         deadline = time.monotonic() + DEADLINE_SECONDS
         while not (value := self._unless_navigating(expression)):
             assert time.monotonic() < deadline, f"never true: {expression}"

@@ -1,4 +1,4 @@
-"""What the shell of whoever runs the tests must not decide."""
+"""Keeps the settings in a developer's shell from affecting the tests."""
 
 from claim_check_ops.local.isolation import isolated
 
@@ -9,7 +9,7 @@ _APPEARANCE = ("COLUMNS", "LINES", "TERMINAL_WIDTH", "FORCE_COLOR", "PY_COLORS",
 
 
 def neutral(variables):
-    """Environment variables without the caller's settings of AWS, this library, PostgreSQL and the terminal."""
+    """Return the environment without the caller's settings for AWS, this library, PostgreSQL, and the terminal."""
     return {
         name: value
         for name, value in isolated(variables).items()

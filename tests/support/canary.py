@@ -1,6 +1,6 @@
-"""Canaries: texts that payloads, file names and object keys carry, and that may be nowhere else.
+"""Detects leaks with canaries: strings that may appear only in payloads, file names, and object keys.
 
-A text counts as found however it was written down: as it is, escaped in JSON, quoted in a URL, or in Base64.
+A canary is found whether it's plain, JSON-escaped, URL-encoded, or in Base64.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from urllib.parse import quote
 
 MIN_LENGTH = 16
-"""Shorter texts would be found by chance."""
+"""Shorter strings would match by chance."""
 
 
 @dataclass
@@ -22,8 +22,8 @@ class Canary:
     """One run's secrets.
 
     Attributes:
-        token: What payloads and file names carry.
-        secrets: All that may be nowhere: the token, and what was added.
+        token: The string that payloads and file names contain.
+        secrets: The strings that must not leak: the token, and any that were added.
     """
 
     token: str = field(default_factory=lambda: f"canary-{uuid.uuid4().hex}")
@@ -33,18 +33,18 @@ class Canary:
         self.keep(self.token)
 
     def keep(self, *secrets: str) -> None:
-        """Add object keys, addresses or other texts that must not leak."""
+        """Add object keys, URLs, or other strings that must not leak."""
         for secret in secrets:
             assert len(secret) >= MIN_LENGTH, f"{secret!r} would be found by chance"
             self.secrets.add(secret)
 
     def payload(self, length: int = 0) -> bytes:
-        """A text that holds the token, of at least so many bytes."""
+        """Return a payload that contains the token, and has at least the given size."""
         line = f"{self.token},{uuid.uuid4()}\n".encode()
         return line * max(1, -(-length // len(line)))
 
     def leaks(self, places: Mapping[str, Iterable[str]]) -> list[str]:
-        """Places in which a secret is, with what is around it; once for each text."""
+        """Return the leaks with their surrounding text, at most one for each string that's searched."""
         forms = sorted({form for secret in self.secrets for form in forms_of(secret)})
         return [
             f"{place}: …{text[max(0, at - 60) : at + len(form) + 20]}…"
@@ -55,7 +55,7 @@ class Canary:
 
 
 def forms_of(secret: str) -> Iterator[str]:
-    """A secret as it may have been written down."""
+    """Return the encodings in which a secret could appear."""
     yield secret
     yield json.dumps(secret)[1:-1]
     yield quote(secret, safe="")
@@ -66,7 +66,7 @@ def forms_of(secret: str) -> Iterator[str]:
 
 
 def told(error: BaseException) -> str:
-    """Everything that an exception tells: its text, those behind it, and where they came from."""
+    """Return everything that an exception reveals: its message, its causes, and their tracebacks."""
     return "".join(traceback.format_exception(error)) + repr(error)
 
 

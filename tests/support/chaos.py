@@ -1,4 +1,4 @@
-"""What goes wrong in the tests with real processes: kills, cut connections, and a database that crashes."""
+"""Faults for tests with real processes: kills, dropped connections, and database crashes."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Processes:
         self._running[index] = self._starts[index]()
 
     def check_running(self):
-        """No fault may end a process."""
+        """Check that no fault has made a process exit."""
         assert [process.exitcode for process in self._running] == [None] * len(self._running)
 
     def close(self):
@@ -63,13 +63,13 @@ class Processes:
 
 
 class DatabaseFaults:
-    """What can happen to the server of a database."""
+    """Injects faults into a database server."""
 
     def __init__(self, database):
         self._database = database
 
     def execute(self, statement):
-        """Execute a statement as soon as the server answers again; returns its rows."""
+        """Run a statement as soon as the server responds again, and return its rows."""
 
         def attempt():
             with suppress(Unavailable, psycopg.OperationalError):
@@ -88,7 +88,7 @@ class DatabaseFaults:
                 os.kill(pid, signal.SIGKILL)
 
     def fail_over(self):
-        """New connections lead to a server that only reads, for a moment."""
+        """Make new connections read-only for a moment."""
         ((name,),) = self.execute(b"SELECT current_database()")
         for state in ("on", "off"):
             change = f"ALTER DATABASE {name} SET default_transaction_read_only = {state}"
@@ -108,7 +108,7 @@ class UnreliableNetwork(socketserver.ThreadingTCPServer):
     request_queue_size = 128
 
     def __init__(self, endpoint_url, *, cuts_one_in, seed):
-        """Serve until it is closed, and cut one in so many pieces of data."""
+        """Serve until closed, and drop connections at the given rate per chunk of data."""
         super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
         self.cuts = 0
@@ -120,7 +120,7 @@ class UnreliableNetwork(socketserver.ThreadingTCPServer):
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def lose_answers(self):
-        """Lose all answers for so long that the SDK's own retries are often used up."""
+        """Drop all responses for long enough that the SDK often runs out of retries."""
         self._outage_ends = time.monotonic() + 1.5
 
     def close(self):

@@ -1,4 +1,4 @@
-"""Deploys a synthesized cloud assembly into the emulator, with the time that a busy machine needs."""
+"""Deploys a synthesized cloud assembly to the emulator, with timeouts that allow for a busy machine."""
 
 from functools import partial
 

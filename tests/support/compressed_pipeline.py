@@ -55,7 +55,7 @@ class CompressedPipeline:
         return claim
 
     def take(self) -> dict[str, Any]:
-        """Remove the next message from the queue, and return it as an event of Lambda."""
+        """Remove the next message from the queue, and return it as a Lambda event."""
         sqs = self.aws.sqs
         (message,) = sqs.receive_message(
             QueueUrl=self.queue_url, WaitTimeSeconds=10, MessageAttributeNames=["All"], AttributeNames=["All"]
@@ -81,7 +81,7 @@ class CompressedPipeline:
         assert consumer.handle_lambda(self.take(), remaining_seconds=120) == {"batchItemFailures": []}
 
     def read_next(self) -> list[bytes]:
-        """What a handler reads of the next message; nothing if it is not called."""
+        """Return what a handler reads from the next message, which is nothing if the handler isn't called."""
         seen = []
 
         def handle(message: Message, _: object) -> None:

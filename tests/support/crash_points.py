@@ -1,4 +1,4 @@
-"""Ends a consumer, or fails its call, at each call to a store in turn."""
+"""Injects a crash or a failure at each call to a store in turn."""
 
 from __future__ import annotations
 
@@ -40,11 +40,11 @@ ROUNDS = 60
 LOAD_ITEMS = 7
 BEFORE_SEND_SECONDS = 3600.0
 LARGE = b"a large file, in three parts" * 2
-"""What the producer here uploads in parts; all else is smaller."""
+"""The payload that needs a multipart upload. All the others are smaller."""
 
 
 def handler(message: Message, tx: Transaction) -> None:
-    """Do what the message id says."""
+    """Behave as the message ID specifies."""
     if "fails" in message.message_id:
         raise RuntimeError
     if "poison" in message.message_id:
@@ -54,14 +54,14 @@ def handler(message: Message, tx: Transaction) -> None:
 
 @dataclass
 class Expected:
-    """What a path begins with, and what there must be in the end.
+    """A scenario's setup and expected result.
 
     Attributes:
         once: Identities whose effect must exist exactly once.
-        dead_lettered: Messages that must lie in the DLQ, and the reasons that they may have there.
-        redriven: Whether the DLQ is redriven, once, when all is quiet.
+        dead_lettered: Messages that must end up in the DLQ, and the reasons that they may have there.
+        redriven: Whether the DLQ is redriven, once, after the queue has drained.
         publish: What the producer does first; repeated until it succeeds.
-        resolves: Whether every payload is there.
+        resolves: Whether every payload exists.
         handler: The handler.
         fixed: The handler after the redrive.
     """
@@ -76,7 +76,7 @@ class Expected:
 
 
 def identity(sent: Sent) -> str:
-    """What makes two messages the same work."""
+    """Return the identity by which a message is deduplicated."""
     return sent.envelope.idempotency_key
 
 
@@ -103,7 +103,7 @@ def failing(world: Fakes) -> Expected:
 
 
 def dead_lettering(world: Fakes) -> Expected:
-    """A handler that declares its message bad for good."""
+    """A handler that rejects its message permanently."""
     sent = world.send(world.envelope(identity="poison"))
     return Expected(dead_lettered={sent.sqs_message_id: {"Unreadable"}})
 
@@ -135,7 +135,7 @@ def redriven(world: Fakes) -> Expected:
 
 
 def crashing(world: Fakes) -> Expected:
-    """A message whose earlier attempt was never closed, beside one that is new."""
+    """A message whose earlier attempt crashed, together with a new one."""
     sent, other = world.send(), world.send()
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now())
     return Expected(once=[identity(sent), identity(other)])
@@ -192,7 +192,7 @@ def _write_end(tx: Any, items: int) -> None:
 def loader(
     world: Fakes, *, seconds: float = 0.6, size: int = 2, before_item: Callable[[int], object] = lambda _: None
 ) -> Handler:
-    """A handler that loads `LOAD_ITEMS` items, each in so many seconds, and writes after its load."""
+    """A handler that loads `LOAD_ITEMS` items, spends the given time on each, and writes after its load."""
 
     def save(items: list[bytes], tx: Any) -> None:
         for item in items:
@@ -275,13 +275,13 @@ def publish_inline(_: Fakes) -> Expected:
 
 
 def publish_again(world: Fakes) -> Expected:
-    """The object is there already: an earlier attempt wrote it."""
+    """An earlier attempt has already written the object."""
     _stored(world, event("e-1"))
     return publishing(event("e-1"))
 
 
 def publish_beside_an_aged_object(world: Fakes) -> Expected:
-    """The object that an attempt of long ago wrote is about to expire."""
+    """The object from a much earlier attempt is about to expire."""
     _stored(world, event("e-1"))
     world.clock.advance(BEFORE_SEND_SECONDS + 1)
     return publishing(event("e-1"))
@@ -292,38 +292,38 @@ def publish_in_parts(_: Fakes) -> Expected:
 
 
 def publish_in_parts_again(world: Fakes) -> Expected:
-    """Its object is there already."""
+    """A multipart upload whose object already exists."""
     _stored(world, event("e-1", LARGE))
     return publishing(event("e-1", LARGE))
 
 
 def publish_in_parts_unseen(world: Fakes) -> Expected:
-    """Its object is there already, and the first look at it is denied: the completion finds it."""
+    """The object exists, but the first check is denied, so the producer finds out when it completes the upload."""
     _stored(world, event("e-1", LARGE))
     world.faults.fail("head", AccessDenied("refused"))
     return publishing(event("e-1", LARGE))
 
 
 def publish_in_parts_in_conflict(world: Fakes) -> Expected:
-    """Two writers of one key: everything is uploaded anew."""
+    """Two writers race for one key, so the multipart upload starts again."""
     world.faults.fail("complete_upload_if_absent", WriteConflict())
     return publishing(event("e-1", LARGE))
 
 
 def publish_in_conflict(world: Fakes) -> Expected:
-    """Two writers of one key."""
+    """Two writers race for one key."""
     world.faults.fail("put_if_absent", WriteConflict())
     return publishing(event("e-1"))
 
 
 def publish_refused_entry(world: Fakes) -> Expected:
-    """The queue takes the message only when it is sent again."""
+    """The queue accepts the message only on a retry."""
     world.faults.fail("send_batch", Unavailable("throttled"))
     return publishing(event("e-1"))
 
 
 def publish_a_batch(_: Fakes) -> Expected:
-    """Claims and inline payloads, more than one call of ten holds."""
+    """A mix of claims and inline payloads that needs more than one batch of ten."""
     events = [event(f"e-{n}", b"{}" if n % 3 else f"file {n}".encode()) for n in range(12)]
     return _batch_of(events)
 
@@ -351,7 +351,7 @@ def _stored(world: Fakes, one: Event) -> None:
 
 
 def producer(world: Fakes) -> Producer:
-    """A producer in a new process."""
+    """Create a producer, as a cold start would."""
     store = PayloadWriter(
         world.objects,
         bucket=BUCKET,
@@ -409,14 +409,14 @@ PATHS: dict[str, Callable[[Fakes], Expected]] = {
 
 @dataclass
 class Run:
-    """A path being run.
+    """One run of a scenario.
 
     Attributes:
-        world: Its world.
-        expected: What there must be in the end.
+        world: The fake services.
+        expected: The expected result.
         deaths: Processes that died.
         published: Messages in the source queue once the producer was done.
-        dies_again: Calls after which the process dies that takes the place of the first dead one.
+        dies_again: The number of calls after which the replacement process crashes too.
     """
 
     world: Fakes
@@ -426,7 +426,7 @@ class Run:
     dies_again: int | None = None
 
     def until_quiet(self) -> None:
-        """Publish until it succeeds, then deliver until the source queue is empty: a new process each time."""
+        """Publish until it succeeds, and then deliver until the queue is empty, with a new process each time."""
         while not self._survives(lambda: self.expected.publish(producer(self.world))):
             pass
         self.published = len(self.world.queued())
@@ -466,7 +466,7 @@ class Run:
         return True
 
     def die_at(self, index: int, when: When) -> None:
-        """Dead is dead: from that call on nothing of the process has an effect."""
+        """Crash the process at a call. Nothing that it does afterward has any effect."""
         self.world.faults.fail(None, Crash(), when=when, skip=index)
         self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
 
@@ -486,7 +486,7 @@ class Run:
 
 
 def pointers_resolve(world: Fakes) -> None:
-    """Whatever message can be seen, its payload is there and is what it says (the invariant above all)."""
+    """Check the main invariant: every message's payload exists, and matches its claim."""
     for one in world.queued():
         with suppress(InvalidEnvelope):
             envelope = decode(one.message.body)
@@ -498,11 +498,11 @@ def pointers_resolve(world: Fakes) -> None:
 
 
 Store: TypeAlias = Callable[[Faults], Any]
-"""Makes an empty `InboxTable` that has the attributes of `InMemoryInbox`, and whose calls are those of `faults`."""
+"""Creates an empty `InboxTable` that has the attributes of `InMemoryInbox`, and routes its calls through `faults`."""
 
 
 def start(path: str, store: Store = InMemoryInbox) -> Run:
-    """A path in a world without a past."""
+    """Set up a scenario on new fakes."""
     world = Fakes(fifo=path.endswith("groups"))
     world.table = store(world.faults)
     return Run(world, PATHS[path](world))
@@ -523,7 +523,7 @@ def boundaries(path: str, store: Store = InMemoryInbox) -> tuple[str, ...]:
 
 
 def finish(run: Run, path: str, what: str, store: Store = InMemoryInbox) -> None:
-    """Run until all is quiet, and compare what is left with a run in which nothing happened."""
+    """Run until the queue is empty, and compare the result with a run that had no faults."""
     try:
         run.until_quiet()
         run.check()
@@ -538,7 +538,7 @@ def finish(run: Run, path: str, what: str, store: Store = InMemoryInbox) -> None
 
 
 def die_everywhere(path: str, when: When, store: Store = InMemoryInbox) -> None:
-    """Let the process die at each boundary in turn."""
+    """Crash the process at each call boundary in turn."""
     for index, name in boundaries_of(boundaries(path, store)):
         run = start(path, store)
         run.die_at(index, when)
@@ -547,7 +547,7 @@ def die_everywhere(path: str, when: When, store: Store = InMemoryInbox) -> None:
 
 
 def fail_everywhere(path: str, when: When, store: Store = InMemoryInbox) -> None:
-    """Let each call in turn have no answer: the process lives on, and does not know whether the call took effect."""
+    """Fail each call in turn. The process survives, but doesn't know whether the call took effect."""
     for index, name in boundaries_of(boundaries(path, store)):
         if name == "change_visibility":  # answers with what was refused, and never fails
             continue

@@ -5,5 +5,5 @@ from claim_check.messages.delivery import Delivery, OutgoingMessage
 
 
 def dead_letter_copy(delivery: Delivery, *, code: str, attempts: int, now: float, fifo: bool) -> OutgoingMessage:
-    """The copy with as much of the reason as fits into an SQS message."""
+    """Build the copy, with as much of the reason as fits in an SQS message."""
     return _dead_letter_copies(delivery, code=code, attempts=attempts, now=now, fifo=fifo)[0]

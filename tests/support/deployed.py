@@ -1,4 +1,4 @@
-"""Deployments of the tests, and the operator's command for them."""
+"""Helpers that deploy test apps to the emulator, and run the CLI against them."""
 
 import os
 import subprocess
@@ -21,13 +21,13 @@ ATTEMPTS: Final = "3"
 
 
 def deploy(aws: EmbeddedAws, assembly: Path, *, stacks: Sequence[str] | None = None) -> dict[str, DeployedStack]:
-    """Deploy an assembly whose consumers make three attempts: the pauses between five take half a minute.
+    """Deploy an assembly whose consumers make three attempts, because the backoff for five takes half a minute.
 
     At most two batches of a queue are handled at a time: each has a process, whose start takes a second of CPU time.
     Schedules are off: tests invoke their functions.
 
     Args:
-        aws: Where to.
+        aws: The emulator.
         assembly: The folder of a synthesized application.
         stacks: The names of the stacks to deploy; by default all.
 
@@ -66,16 +66,16 @@ def release(aws: EmbeddedAws, queue_url: str, messages: Sequence[Mapping[str, An
 
 @lru_cache(maxsize=1)
 def _clients_of(_aws_variables: frozenset[tuple[str, str]]) -> Clients:
-    """Commands that follow each other with the same AWS settings share their clients, which take long to make."""
+    """Share clients between consecutive commands with the same AWS settings, because they're slow to create."""
     return Clients()
 
 
 def run_command(aws: EmbeddedAws, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
-    """Run ``claim-check`` with a clean environment, in this process: the start of another takes a second of CPU time.
+    """Run ``claim-check`` with a clean environment. It runs in this process, which saves a second of CPU time.
 
     Args:
-        aws: Where the command finds everything.
-        arguments: Its arguments.
+        aws: The emulator.
+        arguments: The command's arguments.
         variables: More environment variables.
     """
     wanted = aws.process_environment() | variables

@@ -1,4 +1,4 @@
-"""Files as applications write them, each larger than what stays in memory, and how their usual libraries read them."""
+"""Realistic documents that are too large to be kept in memory, and handlers that read them with common libraries."""
 
 import io
 import json
@@ -20,7 +20,7 @@ def noise(size):
 
 @cache
 def orders_json(size):
-    """Records with prices: 2.5 each."""
+    """Build JSON records that each have a price of 2.5."""
     record = json.dumps({"sku": "A-0001234", "name": "green tea", "quantity": 3, "price": 2.5})
     return f"[{','.join([record] * (size // (len(record) + 1)))}]".encode()
 
@@ -98,6 +98,6 @@ FORMATS = {
 
 
 def damaged(content):
-    """The same length, with one other byte in the middle."""
+    """Return the content with one byte changed in the middle."""
     middle = len(content) // 2
     return content[:middle] + bytes([content[middle] ^ 1]) + content[middle + 1 :]

@@ -49,7 +49,7 @@ def locations(once_per):
 
 
 class DropObjects(InMemoryObjects):
-    """Also lists versions: as the library asks for them, and as a client of S3 does, with one key on each page."""
+    """Adds version listings, both for the library and in the form of an S3 client, with one key per page."""
 
     def versions(self, *, bucket, key, most):
         with self.faults.around("versions"):
@@ -77,7 +77,7 @@ def _entry(key, info, is_latest):
 
 @dataclass
 class DropWorld(Fakes):
-    """A world whose consumers have `LOCATIONS`."""
+    """An in-memory pipeline whose consumers load from `LOCATIONS`."""
 
     def __post_init__(self):
         super().__post_init__()

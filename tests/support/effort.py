@@ -14,11 +14,11 @@ def effort(everything: int, *, sample: int) -> int:
 
 
 def sampled(cases: Sequence[Case], *, every: int = 4) -> Sequence[Case]:
-    """All cases, or every few of them."""
+    """Return all cases, or an evenly spaced sample."""
     return cases if EVERYTHING else cases[::every]
 
 
 def boundaries_of(calls: Sequence[str], *, every: int = 4) -> list[tuple[int, str]]:
-    """Numbered calls at which a test lets something fail: all, or a sample that has each kind of call."""
+    """Return the numbered calls to inject a fault at: all of them, or a sample that has each kind of call."""
     chosen = {calls.index(name) for name in calls} | set(sampled(range(len(calls)), every=every))
     return [(index, calls[index]) for index in sorted(chosen)]

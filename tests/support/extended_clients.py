@@ -1,4 +1,4 @@
-"""A pipeline on the emulator that Amazon's clients talk to: queues, a bucket of ours, a bucket of theirs."""
+"""A pipeline on the emulator for Amazon's Extended Clients, with one bucket for this library and one for them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.support.fakes.telemetry import RecordedTelemetry
 
 TENANT, EVENT_TYPE = "t-1", "OrderPlaced"
 LARGE = "a large order, € included; " * 12_000
-"""More than the 256 KiB from which on those clients use S3."""
+"""Larger than 256 KiB, the threshold at which those clients use S3."""
 
 SMALL = "a small order"
 
@@ -39,7 +39,7 @@ class Seen:
 
 @dataclass
 class Pipeline:
-    """Made anew for each test.
+    """The resources of one test.
 
     Attributes:
         aws: The emulator.
@@ -118,7 +118,7 @@ class Pipeline:
         )
 
     def deliver(self, consumer: Consumer | None = None, *, shaped: str = "api", wait: int = 2) -> list[str]:
-        """Receive once, handle, delete what is acknowledged. Returns the codes of what was refused."""
+        """Handle one batch, delete the messages that succeeded, and return the error codes of the others."""
         messages: Any = self.aws.sqs.receive_message(
             QueueUrl=self.queue_url,
             MaxNumberOfMessages=10,
@@ -147,7 +147,7 @@ class Pipeline:
         return messages
 
     def reasons(self) -> list[str]:
-        """Why the messages in the DLQ are there."""
+        """Return the reason for each message in the DLQ."""
         values = [message["MessageAttributes"]["deadLettered"]["StringValue"] for message in self.dead_lettered()]
         return sorted(json.loads(value)["errorCode"] for value in values)
 
@@ -163,7 +163,7 @@ class Pipeline:
         return sns_client(self.aws, self.theirs, always=always, legacy=legacy)
 
     def topic(self, *, raw: bool, policy: dict[str, Any] | None = None) -> str:
-        """A topic whose messages come to the queue."""
+        """Create a topic that delivers to the queue."""
         sns = self.aws.client("sns")
         topic: str = sns.create_topic(Name=self.name)["TopicArn"]
         arn = self.aws.sqs.get_queue_attributes(QueueUrl=self.queue_url, AttributeNames=["QueueArn"])

@@ -45,9 +45,9 @@ class Worker(NamedTuple):
 
     Attributes:
         step: What it does next.
-        todo: Its batch from the present message on: numbers in the group.
-        acked: What it will have deleted.
-        held: The present message's row as it believes it to be.
+        todo: The rest of its batch, including the current message, as positions in the group.
+        acked: The messages to delete when the batch ends.
+        held: Its copy of the current message's row, which may be outdated.
     """
 
     step: str
@@ -57,7 +57,7 @@ class Worker(NamedTuple):
 
 
 class State(NamedTuple):
-    """The whole world.
+    """The state of the whole system.
 
     Attributes:
         rows: Row of each message of the group.
@@ -67,8 +67,8 @@ class State(NamedTuple):
         queue: Messages in the source queue.
         hidden: Messages in flight.
         workers: The workers.
-        crashes: Deaths left.
-        outages: Failures of the infrastructure, and lost answers, left.
+        crashes: The number of crashes that may still happen.
+        outages: The number of outages and lost responses that may still happen.
     """
 
     rows: tuple[Row | None, ...]
@@ -84,7 +84,7 @@ class State(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Scenario:
-    """Where the world starts, what poison does, and how much of each mishap is left."""
+    """The initial state, the policy for poison messages, and the number of faults of each kind."""
 
     messages: int = 2
     workers: int = 2
@@ -95,7 +95,7 @@ class Scenario:
 
 @dataclass(frozen=True)
 class Findings(one.Findings):
-    """What was found.
+    """The result of exploring a scenario.
 
     Attributes:
         partial_receives: Receives that returned the front of the group while a later message was hidden.
@@ -114,7 +114,7 @@ SCENARIOS = {
     "dead-letter, an outage": Scenario(outages=1),
     "dead-letter, a death": Scenario(crashes=1),
 }
-"""From 20,000 states to 137,000."""
+"""These scenarios have between 20,000 and 137,000 states."""
 
 BUGS = {
     "ack-while-leased": Scenario(),
@@ -140,14 +140,14 @@ OF_THE_ROW = {"ack-while-leased", "commit-not-fenced", "completed-is-taken", "de
 """Bugs that `tests.support.protocol_model` knows."""
 
 Step = tuple[str, State, str]
-"""Its name, the world after it, and what is wrong with it, if anything is."""
+"""A step's name, the resulting state, and the violation that it causes, if any."""
 
 
 class Model:
-    """All steps from a state, with one rule broken or none."""
+    """Generates the possible steps from a state, optionally with one rule broken."""
 
     def __init__(self, scenario: Scenario, bug: str = "") -> None:
-        """Break a rule, or none."""
+        """Optionally break one rule."""
         self.blocks = scenario.blocks
         self.bug = bug
         self.row_bug = bug if bug in OF_THE_ROW else ""
@@ -228,7 +228,7 @@ class Model:
             yield f"gate {place}, its answer is lost", lost, wrong
 
     def _unlimited(self, row: Row | None) -> Row | None:
-        """Where nothing may be dead-lettered, attempts have no limit: the model needs to count only to one."""
+        """Without dead-lettering, attempts are unlimited, so the model only needs to count to one."""
         return row._replace(attempts=min(row.attempts, 1)) if row and self.blocks else row
 
     def _endings(self, state: State, held: Row | None) -> list[tuple[str, str]]:
@@ -296,7 +296,7 @@ class Model:
     def _go(  # noqa: PLR0917 - what a step knows
         self, state: State, number: int, worker: Worker, nxt: str, held: Row | None, changes: dict[str, object]
     ) -> State:
-        """What `Consumer._run_lane` does after a message: the next one, or the end of the batch."""
+        """Move to the next message or end the batch, as `Consumer._run_lane` does."""
         first, *rest = worker.todo
         if nxt == "ack" or (nxt in STOPPED and rest and self._carelessly(nxt)):
             acked = (*worker.acked, first) if nxt == "ack" else worker.acked
@@ -347,7 +347,7 @@ def _put(state: State, number: int, worker: Worker, **changes: object) -> State:
 
 
 def complaint(state: State) -> str:
-    """What is wrong with a state, if anything is."""
+    """Return the invariant that a state violates, if any."""
     if len(set(state.applied)) < len(state.applied):
         return "an effect was applied twice"
     lost = set(range(len(state.rows))) - set(state.applied) - state.dead_lettered - set(state.queue)
@@ -355,7 +355,7 @@ def complaint(state: State) -> str:
 
 
 def canonical(state: State) -> State:
-    """Rename tokens and leases, of which only equality matters, and order the workers, which are alike."""
+    """Normalize a state: renumber tokens and leases, and sort the workers, which are interchangeable."""
     rows, workers = _renamed(state.rows, state.workers)
     ended = tuple(over and bool(row and row.lease) for over, row in zip(state.ended, rows, strict=True))
     applied = tuple(sorted(state.applied))  # the order was judged when it came about
@@ -390,7 +390,7 @@ def _order(worker: Worker) -> tuple[object, ...]:
 
 
 def explore(scenario: Scenario, bug: str = "") -> Findings:
-    """Look at every state that can be reached, breadth first."""
+    """Visit every reachable state, breadth first."""
     gc.disable()  # many tuples, none of which is garbage before the end
     try:
         return _explore(scenario, bug)

@@ -1,4 +1,4 @@
-"""A producer for the FIFO queue of a world."""
+"""A producer for an in-memory FIFO queue."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from tests.support.harness import (
 )
 
 QUEUE_SECONDS = 1080
-"""Visibility timeout of a queue behind a function of three minutes: 6 x 180 s."""
+"""The visibility timeout for a function with a three-minute timeout: 6 x 180 s."""
 
 
 def producer(world: Fakes, **options: Any) -> Producer:
-    """A producer in a new process."""
+    """Create a producer, as a cold start would."""
     store = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=3600, runtime=world.clock.runtime())
     numbers = itertools.count()
     return Producer(

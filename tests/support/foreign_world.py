@@ -1,4 +1,4 @@
-"""A world whose queue has Extended Clients' messages, too: what they send, and a bucket of theirs."""
+"""An in-memory pipeline that also receives messages from Amazon's Extended Clients, which have their own bucket."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def pointer(key: str, *, bucket: str = FOREIGN_BUCKET, kind: str = POINTER_CLASS
 
 
 def notification(body: str, attributes: Mapping[str, MessageAttribute] | None = None, **fields: object) -> str:
-    """What SNS makes of a message for a subscription without raw delivery."""
+    """Wrap a message as SNS does for a subscription without raw delivery."""
     wrapped = {name: {"Type": one.data_type, "Value": one.value} for name, one in (attributes or {}).items()}
     document = {
         "Type": "Notification",
@@ -54,7 +54,7 @@ def notification(body: str, attributes: Mapping[str, MessageAttribute] | None = 
 
 
 def identity_of(key: str, bucket: str = FOREIGN_BUCKET) -> str:
-    """The identity of what lies at a pointer."""
+    """Return the identity of the payload that a pointer refers to."""
     return f"pointer-{hashlib.sha256(f'{bucket}/{key}'.encode()).hexdigest()}"
 
 
@@ -63,7 +63,7 @@ class ForeignWorld(Fakes):
     """A pipeline that reads Extended Clients' messages.
 
     Attributes:
-        foreign: What its consumers take of them.
+        foreign: The consumers' settings for those messages.
     """
 
     foreign: ForeignMessages | None = FOREIGN
@@ -72,7 +72,7 @@ class ForeignWorld(Fakes):
         return super().consumer(handler, **{"foreign": self.foreign, **options})
 
     def producer(self, wire_format: WireFormat = "extended-client", **options: Any) -> Producer:
-        """A producer that writes what those clients read."""
+        """Create a producer that writes the Extended Clients' format."""
         store = PayloadWriter(self.objects, bucket=BUCKET, before_send_seconds=3600.0, runtime=self.clock.runtime())
         return Producer(
             store,
@@ -84,17 +84,17 @@ class ForeignWorld(Fakes):
         )
 
     def store(self, key: str = "in/1", content: bytes = CONTENT, *, bucket: str = FOREIGN_BUCKET) -> None:
-        """Put an object there, as an old client does: without a type, whatever was there before."""
+        """Store an object as an Extended Client does: without a content type, and overwriting any existing one."""
         self.objects._write(bucket, key, content, "binary/octet-stream", {})
 
     def offload(self, key: str = "in/1", content: bytes = CONTENT, **attributes: MessageAttribute) -> str:
-        """Send what an old client sends of a large payload; returns SQS's message id."""
+        """Send a large payload as an Extended Client does, and return the SQS message ID."""
         self.store(key, content)
         mark = {ATTRIBUTE_PAYLOAD_SIZE: size(len(content))}
         return self.send_body(pointer(key), attributes={**mark, **attributes})
 
     def redrive(self, *, attribute: bool = False) -> list[str]:
-        """Move everything in the DLQ back, attributes included, as SQS does; or as the operator's command would."""
+        """Redrive the whole DLQ, either as SQS does, which keeps all attributes, or as the CLI does."""
         dead = self.queue._queue(self.dlq_url)
         messages, dead.messages = dead.messages, []
         sent = []

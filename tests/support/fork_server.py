@@ -1,4 +1,4 @@
-"""What the fork server of `tests.support.chaos.start_process` loads once, so that its processes need not."""
+"""Preloads modules in the fork server of `tests.support.chaos.start_process`, so that its children start quickly."""
 
 import functools
 import gc

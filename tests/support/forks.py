@@ -1,4 +1,4 @@
-"""Calls in a forked process."""
+"""Runs a function in a forked process."""
 
 import multiprocessing
 
@@ -7,7 +7,7 @@ import pytest
 PATIENCE_SECONDS = 60
 
 FORKS_WITH_THREADS = pytest.mark.filterwarnings("ignore:.*is multi-threaded, use of fork:DeprecationWarning")
-"""Python warns of what these tests are about."""
+"""Python warns about forking with threads, which these tests do on purpose."""
 
 
 def in_child(function):

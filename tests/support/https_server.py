@@ -11,7 +11,7 @@ from demo.https_server import Accepting, HttpsServer
 
 
 class Misbehaving(Accepting):
-    """Behaves as the path of a request says."""
+    """Misbehaves in the way that the request's path specifies."""
 
     def answer(self, kind: str) -> None:
         if kind == "early":

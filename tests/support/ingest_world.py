@@ -1,4 +1,4 @@
-"""An ingester with everything around it, in memory: bucket, ledger, queue, target."""
+"""An ingester with an in-memory bucket, ledger, queue, and target table."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ class IngestWorld:
     # --- Deliveries -------------------------------------------------------------------------------------------------
 
     def delivery(self, *records: Mapping[str, Any], body: str | None = None, **fields: Any) -> Delivery:
-        """A message as SQS would hand it over."""
+        """Build a message as SQS would deliver it."""
         number = next(self.ids)
         text = json.dumps({"Records": list(records)}) if body is None else body
         return Delivery(
@@ -117,7 +117,7 @@ class IngestWorld:
         self.queue.send_batch(QUEUE, [OutgoingMessage(body=json.dumps({"Records": list(records)}), attributes={})])
 
     def process(self, ingester: S3Ingester, delivery: Delivery, *, seconds: float = REMAINING_SECONDS) -> Outcome:
-        """Take one message through, in this very thread."""
+        """Process one message on the calling thread."""
         return ingester.processor.process(
             ingester.read(delivery),
             deadline=Deadline(self.clock.runtime(), seconds),
@@ -129,13 +129,13 @@ class IngestWorld:
         return self.process(ingester or self.ingester(), self.delivery(*records))
 
     def synthetic(self) -> list[str]:
-        """Bodies of the synthetic events that wait in the queue; they are taken out."""
+        """Remove the synthetic events from the queue, and return their bodies."""
         return take_all(self.queue, QUEUE)
 
     # --- What came of it --------------------------------------------------------------------------------------------
 
     def target(self) -> dict[str, tuple[str | None, str | None]]:
-        """Version and entity tag of every object that was applied, by key."""
+        """Return the version and ETag of every applied object, by key."""
         found: dict[str, tuple[str | None, str | None]] = {}
         for write in self.ledger.applied:
             if write.action == "Delete":
@@ -146,12 +146,12 @@ class IngestWorld:
         return found
 
     def truth(self) -> dict[str, tuple[str | None, str | None]]:
-        """Version and entity tag of every object in the bucket, by key."""
+        """Return the version and ETag of every object in the bucket, by key."""
         states = {key: self.bucket.current(key) for key in self.bucket.versions}
         return {key: (state.version_id, state.etag) for key, state in states.items() if state is not None}
 
     def check_order(self) -> None:
-        """Every effect is of a state that was current at the time of the last one of its object, or later."""
+        """Check that no effect took an object back to an older state."""
         places: dict[str, int] = {}
         for write in self.ledger.applied:
             key = write.key["key"]
@@ -166,7 +166,7 @@ class IngestWorld:
 
 
 def take_all(queue: InMemoryQueues, queue_url: str) -> list[str]:
-    """Bodies of all messages of a queue, which is empty afterwards."""
+    """Empty a queue, and return the bodies of its messages."""
     bodies = [one.message.body for one in queue.messages(queue_url)]
     queue.create(queue_url)
     return bodies

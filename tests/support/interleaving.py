@@ -1,6 +1,6 @@
-"""Runs real code of several actors in every order of their calls to the outside, one call at a time.
+"""Runs several actors' real code in every possible order of their external calls, one call at a time.
 
-Each actor is a thread that stops before each of its calls; a schedule says who goes on next. Schedules are enumerated
+Each actor is a thread that stops before each of its calls; a schedule says which runs next. Schedules are enumerated
 depth first, so that every interleaving is run once, and each always the same way. That is what `make test-all` does;
 other runs take a sample of random schedules, always the same ones.
 """
@@ -18,15 +18,15 @@ from tests.support.effort import EVERYTHING
 
 PATIENCE = 60.0
 SAMPLE = 60
-"""Schedules of a sample."""
+"""The number of schedules in a sample."""
 
 Script = Sequence[int] | Random
-"""Who goes on at each step, as far as it is written down; or any of them, at random."""
+"""Chooses the actor for each step, either from a list of the first choices, or at random."""
 
 
 class Actor(threading.Thread):
     def __init__(self, action: Callable[[], None]) -> None:
-        """Prepare; it waits at once for its first turn."""
+        """Create an actor that waits for its first turn."""
         super().__init__(daemon=True)
         self._action = action
         self._turn, self._stopped = threading.Lock(), threading.Lock()  # as signals: semaphores are much slower
@@ -50,18 +50,18 @@ class Actor(threading.Thread):
         assert self._turn.acquire(timeout=PATIENCE), "never its turn again"
 
     def go_on(self) -> None:
-        """Let it run to its next call, or to its end."""
+        """Run the actor until its next call, or until it finishes."""
         self._turn.release()
         assert self._stopped.acquire(timeout=PATIENCE), "it neither called nor ended"
 
 
 @dataclass
 class SteppedFaults(Faults):
-    """Faults whose calls stop the actor that makes them; the calls of other threads run through."""
+    """Pauses an actor before each of its calls. Calls from other threads aren't paused."""
 
     @contextmanager
     def around(self, name: str) -> Iterator[None]:
-        """What every call of a fake runs in."""
+        """Wrap each call to a fake."""
         actor = threading.current_thread()
         if isinstance(actor, Actor):
             actor.pause()
@@ -74,8 +74,8 @@ class Play:
     """One run under a schedule.
 
     Attributes:
-        choices: Who went on at each step.
-        open: Who else could have.
+        choices: The actor that ran at each step.
+        open: The actors that could have run instead.
     """
 
     choices: list[int] = field(default_factory=list)
@@ -83,7 +83,7 @@ class Play:
 
 
 def perform(actions: Sequence[Callable[[], None]], script: Script) -> Play:
-    """Run the actors: first as the script says, then each to its end in order; or all of it at random."""
+    """Run the actors as the script says, and then finish each in order. A random script chooses every step."""
     actors = [Actor(action) for action in actions]
     for actor in actors:
         actor.start()
@@ -108,7 +108,7 @@ def every_interleaving(run: Callable[[Script], Play]) -> int:
     """Run every schedule, or a sample of them; returns their number.
 
     Args:
-        run: Makes a new world, performs a script in it, and checks what came of it.
+        run: Creates new fakes, runs a script on them, and checks the result.
     """
     if not EVERYTHING:
         return len({tuple(run(Random(seed)).choices) for seed in range(SAMPLE)})

@@ -25,18 +25,18 @@ from tests.support.pages import ROOT
 FUNCTION = "consumer"
 
 PYTHON = ROOT / ".build" / "venv-lambda" / "bin" / "python" if EVERYTHING else Path(sys.executable)
-"""What runs the functions. ``make test-all`` installs the version of Lambda's default runtime."""
+"""The Python that runs the functions. ``make test-all`` installs the version of Lambda's default runtime."""
 
 _IN_THE_RUNTIME = (
     *("awslambdaric", "simplejson", "snapshot-restore-py"),
     *("boto3", "botocore", "jmespath", "python-dateutil", "s3transfer", "six", "urllib3"),
 )
-"""What a function can import beside its asset and the standard library. awscrt is not among it."""
+"""The packages that Lambda provides besides the standard library. They don't include awscrt."""
 
 
 @dataclass(frozen=True)
 class Invocation:
-    """One that has succeeded, and the lines that the function has written since the previous one."""
+    """A successful invocation, and the lines that the function has logged since the previous one."""
 
     trace_id: str
     response: Any
@@ -78,7 +78,7 @@ class _Requests(BaseHTTPRequestHandler):
 
 class RunningFunction:
     def __init__(self, api: _RuntimeApi, process: subprocess.Popen[bytes], log: Path, arn: str, timeout: int) -> None:
-        """``timeout`` is that of the function, in seconds."""
+        """``timeout`` is the function's timeout, in seconds."""
         self._api = api
         self._process = process
         self._log = log

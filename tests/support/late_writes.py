@@ -1,4 +1,4 @@
-"""Writes that arrive after a load has moved on: those of an owner that was frozen, and those of a heartbeat.
+"""Writes from a frozen owner or a heartbeat that arrive after a load has moved on.
 
 The frozen owner's clock does not show that its lease has ended, so nothing but the store can stop it.
 """
@@ -19,10 +19,10 @@ from tests.support.crash_points import LOAD_ITEMS, Run, Store, finish, loader, s
 from tests.support.harness import Fakes
 
 SUCCESSORS = {"finishes": None, "dies": Crash, "fails": RuntimeError}
-"""What ends the attempt of the worker that takes over, at its fourth item."""
+"""How the worker that takes over ends its attempt: by finishing, or with an error at its fourth item."""
 
 Elsewhere: TypeAlias = Callable[[Fakes], Any]
-"""Returns the inbox table of a world, as another process has it."""
+"""Returns a pipeline's inbox table, as another process would open it."""
 
 
 def _same_table(world: Fakes) -> Any:

@@ -1,4 +1,4 @@
-"""The ledger table of an ingest in the emulator."""
+"""Creates an `S3Ingest` ledger table in the emulator."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from claim_check.tables import PARTITION_KEY, SORT_KEY
 
 
 def create_ledger(clients: Clients, name: str) -> None:
-    """A ledger's table, as the construct makes it."""
+    """Create a ledger table like the construct's."""
     keys = (PARTITION_KEY, SORT_KEY)
     clients.dynamodb.create_table(
         TableName=name,

@@ -1,4 +1,4 @@
-"""Runs a module with a Python that lacks what it lacks on Windows: ``python like_windows.py MODULE ARGUMENTS``.
+"""Runs a module without the Python features that Windows lacks: ``python like_windows.py MODULE ARGUMENTS``.
 
 This is an imitation. It has the file system, the sockets and the processes of the machine that it runs on.
 """
@@ -31,7 +31,7 @@ def _refuse_link(*_, **__):
 
 
 def imitate_windows() -> None:
-    """Change this process for good."""
+    """Patch this process permanently."""
     # Ctrl-C and Ctrl-Break reach another thread, so they do not end a wait of the main thread.
     threading.Thread(target=threading.Event().wait, daemon=True).start()
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, CTRL_BREAK})

@@ -1,4 +1,4 @@
-"""A CSV file that a handler loads with ``tx.load`` into a real store, and what must be there in the end."""
+"""A CSV file that a handler loads into a real store with ``tx.load``, and checks of the result."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from tests.support.stored_data import CONSUMER, EVENT_TYPE, TENANT, Pipeline
 
 REGIONS = 7
 TABLE = Table("load-ledger", partition_key="pk", sort_key="sk")
-"""Has the orders and the counters in DynamoDB."""
+"""The DynamoDB table for the orders and the counters."""
 
 
 def orders(count):
-    """Id, region and amount of each row."""
+    """Return each row's ID, region, and amount."""
     return [(str(number), f"region-{number % REGIONS}", number * 37 % 1000 + 1) for number in range(1, count + 1)]
 
 
@@ -70,7 +70,7 @@ def _add(tx, name, amount, times=1):
 
 @contextmanager
 def loading_pipeline(aws, url, monkeypatch):
-    """A pipeline with the tables of `load`, in DynamoDB unless there is the URL of a database."""
+    """Create a pipeline with the tables for `load`. They're in DynamoDB unless you pass a database URL."""
     for name, value in aws.environment().items():
         monkeypatch.setenv(name, value)
     if url:
@@ -91,7 +91,7 @@ def unfinished_row(pipeline):
 
 
 def totals(count):
-    """Times and amount of each counter, once a file of so many rows is loaded."""
+    """Return each counter's expected count and amount, after a file with this many rows is loaded."""
     times, amounts = Counter(files=1), Counter(files=count)
     for _, region, amount in orders(count):
         times[region] += 1

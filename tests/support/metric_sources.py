@@ -1,4 +1,4 @@
-"""Who emits which metric: AWS by its documentation, the library by running it. What alarms and widgets are held to."""
+"""The metrics that alarms and widgets may use: those that AWS documents, and those that the library emits."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ AWS_METRICS: Final = {
     ("AWS/SNS", "NumberOfNotificationsFailed", ("TopicName",)),
     ("AWS/SNS", "NumberOfNotificationsFailedToRedriveToDlq", ("TopicName",)),
 }
-"""Metrics of AWS's own, as its documentation lists them: namespace, name, all dimensions."""
+"""The namespace, name, and dimensions of each AWS metric, according to its documentation."""
 
 SERVICE_VARIABLES: Final = {
     "consumer": "CLAIM_CHECK_SERVICE",
@@ -63,7 +63,7 @@ SERVICE_VARIABLES: Final = {
     "outbox_sweep": "CLAIM_CHECK_OUTBOX_SERVICE",
     "reconciler": "CLAIM_CHECK_RECONCILER_SERVICE",
 }
-"""By the name of a handler: the variable that names its service."""
+"""The variable that holds each handler's service name."""
 
 
 @dataclass(frozen=True)
@@ -71,12 +71,12 @@ class Watched:
     """A metric that an alarm or a widget of a template watches.
 
     Attributes:
-        where: The resource, and what in it.
-        namespace: Of the metric.
-        name: Of the metric.
-        dimensions: Values by names, as the template has them.
-        statistic: How its values become one.
-        period: Seconds.
+        where: The resource, and the part of it that uses the metric.
+        namespace: The metric's namespace.
+        name: The metric's name.
+        dimensions: The dimensions, as written in the template.
+        statistic: How its values are aggregated.
+        period: The period, in seconds.
     """
 
     where: str
@@ -88,7 +88,7 @@ class Watched:
 
     @property
     def kind(self) -> tuple[str, str, tuple[str, ...]]:
-        """Namespace, name and names of the dimensions."""
+        """The metric's namespace, name, and dimension names."""
         return self.namespace, self.name, tuple(sorted(self.dimensions))
 
 
@@ -137,7 +137,7 @@ _MASKS: Final = ("Ref", "Fn::GetAtt")
 
 
 def body_of(dashboard: Mapping[str, Any]) -> dict[str, Any]:
-    """The body of a dashboard; references stand in it as ``${...}`` with their JSON in hexadecimal digits."""
+    """Return a dashboard's body, with each reference encoded as hexadecimal JSON inside ``${...}``."""
     body = dashboard["DashboardBody"]
     parts = body["Fn::Join"][1] if isinstance(body, dict) else [body]
     text = "".join(part if isinstance(part, str) else f"${{{json.dumps(part).encode().hex()}}}" for part in parts)
@@ -146,7 +146,7 @@ def body_of(dashboard: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def unmask(value: str) -> Any:
-    """The reference that `body_of` hid in a text."""
+    """Decode a reference that `body_of` encoded."""
     if value.startswith("${") and value.endswith("}"):
         return json.loads(bytes.fromhex(value[2:-1]))
     return value

@@ -36,7 +36,7 @@ class Moto:
 
     @contextmanager
     def recording(self) -> Iterator[list[dict[str, str]]]:
-        """A list that has, after the block, the headers of the requests that were made in it."""
+        """Yield a list that's filled with the headers of the block's requests when the block ends."""
         headers: list[dict[str, str]] = []
         self._recorder("reset-recording", "POST")
         self._recorder("start-recording", "POST")
@@ -64,7 +64,7 @@ class MotoStack:
         self._created: dict[str, str] = {}
 
     def resolve(self, value: Any) -> Any:
-        """A part of the template without its references. A resource is created when it is first referred to."""
+        """Resolve the references in part of the template. A resource is created when it's first referenced."""
         match value:
             case {"Ref": name}:
                 return self._reference(name)
@@ -107,7 +107,7 @@ class MotoStack:
 
 @contextmanager
 def moto_server(folder: Path) -> Iterator[Moto]:
-    """Start it on a free port of loopback. Its log and its recording go into the folder."""
+    """Start moto on a free loopback port. It writes its log and its recording to the folder."""
     log = folder / "moto.log"
     command = [sys.executable, "-m", "moto.server", "--host", "127.0.0.1", "--port", "0"]
     environment = os.environ | {"MOTO_RECORDER_FILEPATH": str(folder / "recording")}

@@ -1,4 +1,4 @@
-"""Mutations of records, and what must hold after a consumer has met them."""
+"""Mutates SQS records, and checks the invariants after a consumer has processed them."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ Mutation = Callable[[random.Random, Any], Any]
 
 
 def paths_of(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
-    """Every place in a JSON value but the root."""
+    """List every path in a JSON value, except the root."""
     children: list[tuple[Any, Any]] = []
     if isinstance(value, dict):
         children = list(value.items())
@@ -63,7 +63,7 @@ def paths_of(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
 
 
 def mutate_tree(rng: random.Random, tree: Any) -> Any:
-    """Remove, replace, double or move something in it."""
+    """Remove, replace, duplicate, or move part of a JSON value."""
     places = paths_of(tree)
     if not places:
         return rng.choice(JUNK)
@@ -137,7 +137,7 @@ def acknowledged_rightly(world: Fakes, record: dict[str, Any]) -> bool:
 
 
 def effects_are_true(world: Fakes, envelopes: list[Envelope]) -> bool:
-    """Whether every effect is that of some message whose payload has the length and the hash it says."""
+    """Whether every effect came from a message whose payload matches its declared length and hash."""
     payloads: list[tuple[Envelope, Any]] = [(one, one.payload) for one in envelopes]
     real = {(f"{one.tenant_id}#{one.idempotency_key}", payload.sha256) for one, payload in payloads}
     items = [(item["pk"], item["sha256"]) for item in world.table.items(DOCUMENTS.name)]

@@ -1,4 +1,4 @@
-"""Handlers that load numbers into the in-memory store, and what they must leave there."""
+"""Handlers that load numbers into the in-memory store, and their expected results."""
 
 from collections import Counter
 
@@ -44,7 +44,7 @@ def assert_loaded(writes, count, *, times=1):
 
 
 def interrupt(world, handler, *, commits):
-    """Deliver once, to a process that dies after so many commits."""
+    """Deliver once, to a process that crashes after the given number of commits."""
     world.faults.fail("complete", Crash(), when="after", skip=commits - 1)
     with pytest.raises(Crash):
         world.deliver(world.consumer(handler))

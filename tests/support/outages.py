@@ -25,7 +25,7 @@ KINDS = (*_HANDLER_ERRORS, "timeout", "inbox", "inbox after the gate")
 
 
 class Outage:
-    """It begins now. Its `handle` is the handler of a consumer that suffers from it."""
+    """An outage that starts now. Use `handle` as the handler of an affected consumer."""
 
     def __init__(self, world: Fakes, kind: str, seconds: float, *, timeout: float = 60) -> None:
         """``timeout`` is how long a call hangs in an outage of that kind."""
@@ -43,7 +43,7 @@ class Outage:
             raise Unavailable("the inbox is down")
 
     def strike(self) -> None:
-        """What a call to the failing dependency does."""
+        """Simulate a call to the failing dependency."""
         self.attempts.append(self.world.clock.now())
         if self.world.clock.now() > self.ends_at:
             return

@@ -13,7 +13,7 @@ NOW = 1_783_332_930.25
 
 
 def row_of(group: str | None = None, **changes: Any) -> OutboxRow:
-    """A row with every field set, under a key of its own."""
+    """Build a row with a unique key, and every field set."""
     row = OutboxRow(
         key=f"invoices#t-1#{uuid.uuid4().hex}",
         state="PENDING",

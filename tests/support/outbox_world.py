@@ -1,4 +1,4 @@
-"""An application that stages, the relays and sweeps that publish, and what came of it: an outbox made of the fakes."""
+"""An outbox on fakes, with an application that stages events, and the relays and sweeps that publish them."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ TTL_SECONDS = 30 * 86_400
 
 @dataclass
 class OutboxWorld:
-    """All that is outside the processes: table with its stream, bucket, queues.
+    """The in-memory services that outlive the processes: the table and its stream, the bucket, and the queues.
 
     Attributes:
         fifo: Whether the queue is FIFO.
         on_poison: What a row that cannot be sent does to its group.
-        clock: Time.
-        faults: Failures of every fake, and the record of all calls.
-        parallel: Calls of a relay at the same time; with 1, their order is always the same.
+        clock: The services' clock.
+        faults: Injects failures into the services, and records their calls.
+        parallel: The number of concurrent calls that a relay makes. With 1, their order is always the same.
     """
 
     fifo: bool = False
@@ -69,7 +69,7 @@ class OutboxWorld:
     # --- The processes ----------------------------------------------------------------------------------------------
 
     def outbox(self, *, destinations: Iterable[str] = (DESTINATION,), **producer: Any) -> Outbox:
-        """What an application stages with, in a new process."""
+        """Create the application's outbox, as a cold start would."""
         store = PayloadWriter(
             self.objects,
             bucket=BUCKET,
@@ -93,7 +93,7 @@ class OutboxWorld:
         return self.clock.runtime(telemetry=self.telemetry, new_id=self.new_token)
 
     def relay(self, *, queue: MessageQueue | None = None, destinations: Iterable[str] = (DESTINATION,)) -> Relay:
-        """A relay in a new process."""
+        """Create a relay, as a cold start would."""
         urls = {DESTINATION: self.queue_url, "audit": self.other_url}
         settings = relay_settings({name: urls[name] for name in destinations}, on_poison=self.on_poison)
         return Relay(self.table, queue or self.queue, settings, runtime=self.runtime(), parallel=self.parallel)
@@ -111,7 +111,7 @@ class OutboxWorld:
         return self.key(identity)
 
     def deliver(self, relay: Relay | None = None, *, count: int = 100) -> list[str]:
-        """What the stream's mapping does once: a batch, from where the last one got to. Returns its keys."""
+        """Deliver the stream's next batch as Lambda does, and return its keys."""
         batch = self.table.stream[self._read : self._read + count]
         if not batch:
             return []
@@ -147,14 +147,14 @@ class OutboxWorld:
         return [decode(one.message.body) for one in self.queue.messages(self.queue_url)]
 
     def sent(self) -> list[str]:
-        """Identities of what lies in the queue, in order."""
+        """Return the identities of the queued events, in order."""
         return [envelope.idempotency_key for envelope in self.envelopes()]
 
 
 def relay_settings(
     queues: Mapping[str, str], *, on_poison: OnPoison = "block", before_send_seconds: int = BEFORE_SEND_SECONDS
 ) -> RelaySettings:
-    """Settings of a relay to these queues, by the names of their destinations; to one that is never used by default."""
+    """Return relay settings for these queues, keyed by destination name. The default is one unused queue."""
     return RelaySettings(
         name="outbox",
         table=OUTBOX,
@@ -179,7 +179,7 @@ def place_order(
     content: bytes = b"{}",
     **event: Any,
 ) -> None:
-    """An order and its message, in one transaction."""
+    """Write an order and stage its message in one transaction."""
     tx.put(ORDERS, {"pk": identity})
     outbox.stage(event_of(identity, group=group, payload=content, **event), tx)
 
@@ -190,7 +190,7 @@ def event_of(identity: str | None, *, group: str | None = None, **fields: Any) -
 
 
 def stream_event(keys: Iterable[str], *, start: int = 0, name: str = "INSERT") -> dict[str, Any]:
-    """Stream records of these items, in the shape that Lambda hands over; sequence numbers count from ``start``."""
+    """Build Lambda's stream event for these items, with sequence numbers that begin at ``start``."""
     return {
         "Records": [
             {
@@ -213,7 +213,7 @@ def stream_event(keys: Iterable[str], *, start: int = 0, name: str = "INSERT") -
 
 
 def until(done: Callable[[], bool], step: Callable[[], object], *, rounds: int = 50) -> int:
-    """Repeat a step until something holds. Returns how often it took."""
+    """Repeat a step until a condition holds, and return the number of repetitions."""
     for number in range(rounds):
         if done():
             return number

@@ -1,4 +1,4 @@
-"""What the tests of the docs share: the pages, and what they hold."""
+"""Helpers that read the documentation's pages and code blocks."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 EXAMPLES = DOCS / "examples"
 FORMER_NAMES = "upgrade-from-0.1.md"
-"""The one page that names what today's code does not have."""
+"""The only page that may mention names that no longer exist."""
 
 
 @dataclass(frozen=True)
@@ -95,5 +95,5 @@ def synthesize(app: Path, output: Path, context: Mapping[str, object] | None = N
 
 
 def template_of(app: Path, output: Path) -> dict[str, Any]:
-    """The same for a test that only reads it: only `make test-all` bundles the code of its functions."""
+    """Return an app's template. Only `make test-all` bundles the code of its functions."""
     return synthesize(app, output, None if EVERYTHING else {"aws:cdk:bundling-stacks": []})

@@ -1,4 +1,4 @@
-"""A partner who uploads one file again and again, a consumer that loads it, and an operator."""
+"""A partner who repeatedly uploads one file, a consumer that loads it, and an operator."""
 
 from dataclasses import replace
 
@@ -10,7 +10,7 @@ KEY = "acme/orders-2026-12.csv"
 
 
 class PartnerWorld(ReplacementWorld):
-    """Its files are those of `tests.support.replacements`."""
+    """A pipeline that loads the files from `tests.support.replacements`."""
 
     def __init__(self, folder, once_per="name", *, versioned=False, **options):
         """The operator's files are written to ``folder``."""
@@ -47,7 +47,7 @@ class PartnerWorld(ReplacementWorld):
             del self.table.rows[key]
 
     def catch_up(self):
-        """As with ``--go``; returns the states of the files."""
+        """Run ``catch-up`` as with ``--go``, and return the files' states."""
         dlq = self.dlq()
         settings = replace(dlq.settings, queue_url=self.queue_url)
         run = CatchUp(settings=settings, s3=self.objects, inbox=dlq.inbox, queue=self.queue, runtime=dlq.runtime)

@@ -21,7 +21,7 @@ class Preempted(io.BytesIO):
     """Lets other threads run between a seek and the next read, as a slow disk does."""
 
     def read(self, size=-1, /):
-        """Give up the processor, and then read."""
+        """Yield to other threads, and then read."""
         threading.Event().wait(0.0005)
         return super().read(size)
 

@@ -1,4 +1,4 @@
-"""TLS in front of the local PostgreSQL, whose build has none. RDS Proxy stands in the same position."""
+"""A TLS proxy for the local PostgreSQL, which is built without TLS. It sits where RDS Proxy would."""
 
 import select
 import socket
@@ -13,7 +13,7 @@ _TLS_REQUEST_BYTES = 8
 
 @contextmanager
 def tls_front(server_url, certificate):
-    """Serve on loopback with a certificate of trustme; yields the port, and all bytes that clients send within TLS."""
+    """Serve on loopback with a trustme certificate. Yield the port, and the decrypted bytes that clients send."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     certificate.configure_cert(context)
     folder = parse_qs(urlsplit(server_url).query)["host"][0]

@@ -1,4 +1,4 @@
-"""Synthesizes a CDK project for the emulator in this process: another one takes seconds to start the CDK."""
+"""Synthesizes a CDK project for the emulator in this process, which saves the seconds that the CDK takes to start."""
 
 import json
 import runpy

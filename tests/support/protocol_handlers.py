@@ -1,4 +1,4 @@
-"""Handlers and messages that go wrong in the ways the consumer's protocol provides for."""
+"""Handlers and messages that fail in each of the ways that the consumer's protocol covers."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def failing_until_dead_lettered(
     sent: Sent,
     **options: Any,
 ) -> tuple[list[float], int]:
-    """Deliver until the message is gone: the delays in between, and the attempts."""
+    """Deliver until the message leaves the queue, and return the retry delays and the attempts."""
     delays: list[float] = []
     while world.queued():
         world.pass_time()
@@ -46,7 +46,7 @@ def failing_until_dead_lettered(
 
 
 def tampered(world: Fakes) -> Sent:
-    """A message whose object has other bytes of the same length."""
+    """Send a message whose object has the right length, but different bytes."""
     sent = world.send()
     claim: Any = sent.envelope.payload
     world.objects.tamper(BUCKET, claim.key, b"x" * claim.content_length)
@@ -57,7 +57,7 @@ CHUNK = 1024
 
 
 def failing_late(where: str) -> Handler:
-    """A handler that runs past its deadline and then goes on with one of the things it may do."""
+    """Return a handler that overruns its deadline, and then takes the given action."""
 
     def handler(message: Message, tx: Transaction) -> None:
         stream = message.open()
@@ -75,6 +75,6 @@ def failing_late(where: str) -> Handler:
 
 
 def record(world: Fakes, **changes: object) -> dict[str, Any]:
-    """A record of Lambda's event, changed; None removes a field."""
+    """Build a Lambda event record with some fields changed. None removes a field."""
     (one,) = world.queue.lambda_event(world.queue_url)["Records"]
     return {name: value for name, value in {**one, **changes}.items() if value is not None}

@@ -1,4 +1,4 @@
-"""An executable model of the consumer's protocol, small enough to look at every interleaving.
+"""An executable model of the consumer's protocol, small enough to check every interleaving.
 
 The world of the model: one identity, a standard queue that delivers at least once, two workers, a DLQ. Leases end at
 any moment, a message may be delivered again at any moment, a worker may die between any two calls, any answer may be
@@ -50,17 +50,17 @@ from claim_check.testing.inbox import InMemoryInbox
 
 MAX_ATTEMPTS = 2
 FRESH = 9
-"""Number of a token or lease that was just made; canonical states have smaller ones."""
+"""The number of a newly created token or lease. Canonical states use smaller numbers."""
 
 FORMER = 2
 """Stands for each token that the row does not have."""
 
 
 class Row(NamedTuple):
-    """An inbox row, as far as the protocol looks at it.
+    """The fields of an inbox row that the protocol uses.
 
     Attributes:
-        state: State.
+        state: The row's state.
         owner: Token of its owner; 0 if nobody has it any more.
         lease: Number of its lease, 0 for none. Only equality matters.
         attempts: Attempts of this life.
@@ -85,8 +85,8 @@ class Worker(NamedTuple):
 
     Attributes:
         step: What it does next.
-        mid: SQS message id of what it works on.
-        held: The row as it believes it to be.
+        mid: The SQS ID of its current message.
+        held: Its copy of the row, which may be outdated.
     """
 
     step: str
@@ -95,7 +95,7 @@ class Worker(NamedTuple):
 
 
 class State(NamedTuple):
-    """The whole world.
+    """The state of the whole system.
 
     Attributes:
         row: The identity's row.
@@ -106,12 +106,12 @@ class State(NamedTuple):
         dlq: Messages with a copy in the DLQ.
         workers: The workers.
         next_id: SQS's next message id.
-        crashes: Deaths left.
-        redrives: Redrives left.
-        native: Moves by SQS itself left.
-        outages: Failures of the infrastructure left.
+        crashes: Remaining crashes.
+        redrives: Remaining redrives.
+        native: Remaining moves to the DLQ by SQS itself.
+        outages: Remaining outages.
         loaded: Parts of the load that were applied.
-        late_gates: Delayed requests to the gate left.
+        late_gates: Remaining delayed requests to the gate.
     """
 
     row: Row | None
@@ -132,7 +132,7 @@ class State(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Scenario:
-    """Where the world starts, how much of each mishap is left in it, and whether workers extend their leases."""
+    """The initial state, the number of faults of each kind, and whether workers extend their leases."""
 
     workers: int = 2
     messages: int = 1
@@ -154,7 +154,7 @@ SCENARIOS = {
     "redriven, a death": Scenario(crashes=1, redrives=1),
     "two messages, one moved by SQS": Scenario(messages=2, native=1, crashes=1),
 }
-"""From 2,000 states to 119,000."""
+"""These scenarios have between 2,000 and 119,000 states."""
 
 LOADS = {
     "a load, a death, an outage": Scenario(parts=2, crashes=1, outages=1),
@@ -209,7 +209,7 @@ EFFECT = TableWrite(action="Put", table="effects", key={"pk": "1"}, item={"pk": 
 
 
 class Table(InMemoryInbox):
-    """The fake of the tests, with rules that can be broken."""
+    """The in-memory inbox table, with rules that can be broken on purpose."""
 
     def __init__(self, row: Row | None, bug: str) -> None:
         super().__init__(rows={KEY: _lift(row)} if row else {})
@@ -289,7 +289,7 @@ Answer = tuple[Row | None, str, Row | None]
 
 @cache
 def gate(row: Row | None, ended: bool, mid: int, token: int, bug: str) -> Answer:
-    """`Inbox.gate`, and what `Processor` makes of its answer."""
+    """Call `Inbox.gate`, and handle its result as `Processor` does."""
     table = Table(row, bug)
     inbox, seconds = _inbox(table, ended=ended, token=token)
     answer = inbox.gate(ENVELOPE, _delivery(mid), lease_seconds=seconds)
@@ -344,7 +344,7 @@ def advance(row: Row, held: Row, bug: str) -> tuple[Row | None, Row | None, int]
 
 @cache
 def fail(row: Row, held: Row, kind: str, bug: str) -> tuple[Row | None, str]:
-    """`Inbox.fail` of a failure, a refund or a possibly crashing message that is set aside."""
+    """Call `Inbox.fail` for a failure, a refund, or a message that's set aside because it may crash."""
     table = Table(row, bug if bug.startswith("failure-") else "")
     inbox, _ = _inbox(table)
     crashed = kind == "set aside"
@@ -404,14 +404,14 @@ def finish_dead_lettering(row: Row, held: Row, bug: str) -> tuple[Row | None, st
 # --- The world --------------------------------------------------------------------------------------------------------
 
 Step = tuple[str, State, str]
-"""Its name, the world after it, and what is wrong with it, if anything is."""
+"""A step's name, the resulting state, and the violation that it causes, if any."""
 
 
 class Model:
-    """All steps from a state, with one rule broken or none."""
+    """Generates the possible steps from a state, optionally with one rule broken."""
 
     def __init__(self, bug: str = "", *, heartbeats: bool = False, parts: int = 0) -> None:
-        """Break a rule, or none."""
+        """Optionally break one rule."""
         self.bug = bug
         self.heartbeats = heartbeats
         self.parts = parts
@@ -483,7 +483,7 @@ class Model:
             )
 
     def _heartbeat(self, state: State, number: int, worker: Worker, row: Row, held: Row) -> Iterator[Step]:
-        """A lost lease changes nothing; a lost answer leaves its owner with the lease as it was."""
+        """A lost lease changes nothing. After a lost response, the owner still knows only the previous lease."""
         after, known = extend(row, held, self.bug)
         if known is not None and after != row:
             extended = _put(state, number, worker._replace(held=known), row=after, ended=False)
@@ -491,7 +491,7 @@ class Model:
             yield "extends its lease, its answer is lost", _put(extended, number, worker), ""
 
     def _late_heartbeat(self, state: State, number: int, _: Worker, row: Row, held: Row) -> Iterator[Step]:
-        """A request that nobody waits for any more. It has the place of a worker until it arrives."""
+        """Deliver an abandoned request. It occupies a worker's slot until it arrives."""
         after, _known = extend(row, held, self.bug)
         yield (
             "is a heartbeat that arrives",
@@ -538,7 +538,7 @@ class Model:
             yield f"gate {mid}, its answer is lost", _put(state, number, again, **changes), ""
 
     def _run(self, state: State, number: int, worker: Worker, changes: dict[str, object]) -> Iterator[Step]:
-        """How the handler will end; until its next call it makes no difference when."""
+        """Choose the handler's outcome. Its timing doesn't matter until the worker's next call."""
         _, mid, held = worker
         assert held is not None
         tired = held.attempts >= MAX_ATTEMPTS
@@ -603,7 +603,7 @@ def _go(state: State, number: int, worker: Worker, changes: dict[str, object]) -
 
 
 def complaint(before: State, after: State) -> str:
-    """What is wrong with a state, if anything is."""
+    """Return the invariant that a state violates, if any."""
     if after.effect > 1:
         return "the effect was applied twice"
     if not (after.effect or after.queue or after.dlq):
@@ -616,7 +616,7 @@ def complaint(before: State, after: State) -> str:
 
 
 def canonical(state: State) -> State:
-    """Rename tokens and leases, of which only equality matters, and order the workers, which are alike.
+    """Normalize a state: renumber tokens and leases, and sort the workers, which are interchangeable.
 
     A worker whose row was taken over can write nothing any more, so that all it remembers is the same; unless
     a late request to the gate can restore its token.
@@ -652,14 +652,14 @@ def _order(worker: Worker) -> tuple[str, int, tuple[object, ...]]:
 
 @dataclass(frozen=True)
 class Findings:
-    """What was found.
+    """The result of exploring a scenario.
 
     Attributes:
         states: Number of states.
         rows: Every state that the row was in.
         steps: Everything that a worker was about to do.
-        problem: What is wrong, or nothing.
-        trace: The shortest way there.
+        problem: The violation, if any.
+        trace: The shortest sequence of steps that causes it.
     """
 
     states: int
@@ -670,7 +670,7 @@ class Findings:
 
 
 def explore(scenario: Scenario, bug: str = "") -> Findings:
-    """Look at every state that can be reached, breadth first."""
+    """Visit every reachable state, breadth first."""
     gc.disable()  # millions of tuples, none of which is garbage before the end
     try:
         return _explore(scenario, bug)
@@ -728,7 +728,7 @@ def _explore(scenario: Scenario, bug: str) -> Findings:
 
 
 def _never_quiet(leading_to: list[list[int]], quiet: list[int]) -> int | None:
-    """The first state from which no way leads to an empty queue."""
+    """Return the first state from which the queue can never become empty."""
     good = bytearray(len(leading_to))
     todo = list(quiet)
     for state in todo:

@@ -1,4 +1,4 @@
-"""What tests of the payload reconciliation share: a bucket, two consumers, an outbox, and events in any state."""
+"""Fakes for tests of payload reconciliation: a bucket, two consumers, an outbox, and events in any state."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def key_of(name: str, *, generation: int = 0, content: str | None = None) -> str
 
 @dataclass
 class ReconciliationFakes:
-    """Everything in memory; `faults` is shared by all fakes."""
+    """The in-memory services, which all share `faults`."""
 
     faults: Faults = field(default_factory=Faults)
     clock: ManualClock = field(default_factory=ManualClock)
@@ -60,7 +60,7 @@ class ReconciliationFakes:
     # --- What there is ----------------------------------------------------------------------------------------------
 
     def put(self, name: str, *, age: float = 30 * DAY, key: str | None = None) -> str:
-        """Write the object of an event; its key."""
+        """Write an event's object, and return its key."""
         key = key or key_of(name)
         self.listing.add(BUCKET, [key], at=self.clock.now() - age)
         self.objects._write(BUCKET, key, b"x", "text/plain", {})
@@ -106,7 +106,7 @@ class ReconciliationFakes:
         return row
 
     def completed(self, name: str, *consumers: str, days: float = 8, **fields: Any) -> list[InboxRow]:
-        """Consumers have completed an event, so many days ago."""
+        """Record that consumers completed an event the given number of days ago."""
         fields = {"updated_at": self.clock.now() - days * DAY, **fields}
         return [self.received(name, "COMPLETED", consumer=one, **fields) for one in consumers or self.consumers]
 
@@ -121,7 +121,7 @@ class ReconciliationFakes:
             return {key: self.locked[key] for key in versions if key in self.locked}
 
     def reconciliation(self, **settings: Any) -> PayloadReconciliation:
-        """A reconciliation, as a new process would make it."""
+        """Create a reconciliation, as a cold start would."""
         return PayloadReconciliation(
             replace(SETTINGS, **settings),
             listing=self.listing,

@@ -17,7 +17,7 @@ class Spans:
         self._exporter = exporter
 
     def all(self) -> list[ReadableSpan]:
-        """Those of the library and of the test, in the order in which they began."""
+        """Return the library's and the test's spans, in the order in which they began."""
         return sorted(self._exporter.get_finished_spans(), key=lambda one: one.start_time or 0)
 
     def named(self, name: str) -> list[ReadableSpan]:

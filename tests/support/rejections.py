@@ -53,7 +53,7 @@ def _deliver_until(world, done, **settings):
 
 
 def _block(world, envelope, **settings):
-    """Returns the message behind the rejected one, and the record after two deliveries."""
+    """Return the message after the rejected one, and the record after two deliveries."""
 
     def records():
         return [row for row in world.table.rows.values() if row.state == "FAILED" and row.attempts >= 2]

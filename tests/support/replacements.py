@@ -25,7 +25,7 @@ class Row:
 
 
 def csv_file(count=COUNT, *, header="id,amount", **amounts):
-    """Rows from 1 with the amount 1, unless an argument such as ``row6=-1`` has another."""
+    """Build a file whose rows are numbered from 1. Amounts are 1, unless overridden as in ``row6=-1``."""
     lines = [f"{number},{amounts.get(f'row{number}', 1)}" for number in range(1, count + 1)]
     return "\n".join([header, *lines]).encode()
 
@@ -48,7 +48,7 @@ def load(message, tx):
 
 
 class ReplacementWorld(DropWorld, DlqWorld):
-    """Its consumer works whenever the operator waits. ``options`` are the settings that both see."""
+    """A pipeline whose consumer runs whenever the CLI waits. Both use the settings in ``options``."""
 
     def __init__(self, folder, handler=load, *, fifo=False, **options):
         """The operator's files are written to ``folder``."""
@@ -78,7 +78,7 @@ class ReplacementWorld(DropWorld, DlqWorld):
         return path
 
     def replacement(self, content, name="new.csv", **options):
-        """Check a replacement of all that is dead-lettered."""
+        """Check a replacement for all dead letters."""
         dlq = self.dlq()
         return Replacement.of(dlq, dlq.sample().messages, self.file(content, name), **options)
 

@@ -9,7 +9,7 @@ SECRET = "s3cret"  # a cell that no error may quote
 
 
 def opened(content, content_type="text/csv"):
-    """A context with the stream of this text or these bytes."""
+    """Return a context manager that opens a string or bytes as a payload stream."""
     store = PayloadStore("bucket", objects=InMemoryObjects())
     return store.open(store.put(content.encode() if isinstance(content, str) else content, content_type=content_type))
 
@@ -32,7 +32,7 @@ def read_with_rejects(content, model=None, **options):
 
 
 def error_of(content, model=None, max_rejects=100, **options):
-    """The text of the error that `rows()` raises before the first row."""
+    """Return the message of the error that `rows()` raises before the first row."""
     with opened(content) as stream, pytest.raises(InvalidPayload) as raised:
         stream.rows(model, max_rejects, **options)
     assert SECRET not in str(raised.value)

@@ -1,4 +1,4 @@
-"""A server on loopback that takes the place of all AWS services, and a shell that leads to it."""
+"""A loopback server that stands in for all AWS services, and environment variables that point to it."""
 
 import threading
 from collections.abc import Callable, Iterator
@@ -21,12 +21,12 @@ class Request:
 
     @property
     def region(self) -> str:
-        """For which it was signed."""
+        """The Region that the request was signed for."""
         return self.headers["Authorization"].split("/")[2]
 
     @property
     def service(self) -> str:
-        """For which it was signed."""
+        """The service that the request was signed for."""
         return self.headers["Authorization"].split("/")[3]
 
 
@@ -63,7 +63,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextmanager
 def scripted_aws(monkeypatch: pytest.MonkeyPatch) -> Iterator[ScriptedAws]:
-    """Start it. The shell has credentials, and ``AWS_REGION`` as its only Region."""
+    """Start the server. The environment has credentials, and sets the Region only in ``AWS_REGION``."""
     with ScriptedAws(("127.0.0.1", 0), _Handler) as server:
         server.requests = []
         server.respond = lambda _: (200, {}, b"")

@@ -7,10 +7,10 @@ from typing import Any
 
 
 class HereAndNow:
-    """An executor that runs what is submitted at once."""
+    """An executor that runs each task immediately, on the calling thread."""
 
     def __init__(self, **_: Any) -> None:
-        """Take any options."""
+        """Accept and ignore any options."""
 
     def submit(self, function: Any, *args: Any, **kwargs: Any) -> Future[Any]:
         future: Future[Any] = Future()
@@ -21,4 +21,4 @@ class HereAndNow:
         return future
 
     def shutdown(self, **_: Any) -> None:
-        """Nothing runs."""
+        """Do nothing, because every task has already finished."""

@@ -11,7 +11,7 @@ def send_distinct(world, count, *, size=0, inline=False):
 
 
 def wait_for_waiters(count, *, aborted=False):
-    """Wait until so many messages are waiting for a path: in their handlers, or else after those were aborted."""
+    """Wait until this many messages are waiting for a path, either in their handlers or after being aborted."""
     users = paths._users.get()
 
     def waiters():

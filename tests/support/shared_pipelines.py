@@ -19,10 +19,10 @@ TTL_SECONDS = 60 * 86_400
 
 
 class SharedPipelines:
-    """Their resources and settings. The outbox of each publishes to a queue of its own, in ``destinations``."""
+    """Both pipelines' resources and settings. Each outbox publishes to its own queue in ``destinations``."""
 
     def __init__(self, aws, url):
-        """Create them; without the URL of a database their tables are in DynamoDB."""
+        """Create both pipelines. Their tables are in DynamoDB unless you pass a database URL."""
         self.aws = aws
         self.clients = Clients(aws.session)
         self.bucket = f"shared-{uuid.uuid4().hex[:12]}"
@@ -41,7 +41,7 @@ class SharedPipelines:
         return ProducerSettings(bucket=self.bucket, queue_url=queue_url, before_send_seconds=3600, inline="never")
 
     def producer(self, pipeline):
-        """Its producer, which puts all payloads into S3."""
+        """Return a pipeline's producer, which stores all payloads in S3."""
         return wiring.producer(self._publishing(self.queues[pipeline]), clients=self.clients, runtime=Runtime())
 
     def variables(self, pipeline):
@@ -74,7 +74,7 @@ class SharedPipelines:
 
 
 def identity_of(message):
-    """Tenant and id of the event in a message of SQS."""
+    """Return the tenant and the ID of the event in an SQS message."""
     body = json.loads(message["Body"])
     return body["tenantId"], body["messageId"]
 

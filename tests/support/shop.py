@@ -63,7 +63,7 @@ class Shop:
         return found["UUID"]
 
     def wait_for_failure(self, name: str) -> None:
-        """Wait until a consumer has recorded a failure. Asking ``status`` again and again takes far more requests."""
+        """Wait until a consumer has recorded a failure. Polling ``status`` would take far more requests."""
         table = ConsumerSettings.from_environment(self.variables(name)).inbox_table
 
         def failed() -> bool:
@@ -79,7 +79,7 @@ class Shop:
 
     @contextmanager
     def between_attempts(self, name: str) -> Iterator[None]:
-        """Pause a consumer. Here, a deployment ends running invocations."""
+        """Pause a consumer, because on the emulator, a deployment ends running invocations."""
         self.pause(name)
         yield
         self.aws.lambda_.update_event_source_mapping(UUID=self.mapping(name), Enabled=True)
@@ -97,5 +97,5 @@ class Shop:
 
 
 def order(name: str, content: str = "fine", *, tenant: str = "acme", **more: Any) -> Event:
-    """An event; the handlers decide by its content."""
+    """Build an event, whose content tells the handlers what to do."""
     return Event.json(content, event_type="OrderPlaced", tenant_id=tenant, message_id=name, **more)

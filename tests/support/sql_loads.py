@@ -6,7 +6,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 
 class Base(DeclarativeBase):
-    """Models of the application."""
+    """The base class of the application's models."""
 
 
 class Written(Base):

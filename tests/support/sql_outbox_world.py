@@ -37,6 +37,6 @@ class SqlWorld(OutboxWorld):
         return [str(state) for (state,) in rows]
 
     def process(self) -> Relay:
-        """A relay on the clock of this machine, with parallel calls."""
+        """Create a relay that uses the real clock, and makes parallel calls."""
         settings = relay_settings({"invoices": self.queue_url}, before_send_seconds=10**9)
         return Relay(self.table, self.queue, settings, runtime=Runtime(telemetry=self.telemetry))

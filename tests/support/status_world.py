@@ -38,7 +38,7 @@ VARIABLES = {
 
 
 def row(state: InboxState, identity: str, **fields: Any) -> InboxRow:
-    """A row of an event, worked on a minute ago."""
+    """Build an event's row, last updated a minute ago."""
     known: dict[str, Any] = {
         "key": tables.inbox_key(consumer="documents", tenant_id="t-1", idempotency_key=identity),
         "consumer": "documents",
@@ -91,7 +91,7 @@ class Services:
 
 
 class Command:
-    """The command at the time `START`, with everything around it replaced by fakes."""
+    """Runs the CLI against fakes, at the time `START`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.services = Services()
@@ -106,7 +106,7 @@ class Command:
         monkeypatch.setattr(wiring, "inbox_table", lambda _: self.inbox)
 
     def run(self, *arguments: str) -> tuple[int, str, str]:
-        """Exit code and outputs."""
+        """Run a command, and return its exit code and output."""
         result = CliRunner().invoke(app, list(arguments))
         assert result.exception is None or isinstance(result.exception, SystemExit)
         return result.exit_code, result.stdout, result.stderr
@@ -115,7 +115,7 @@ class Command:
         self.inbox = reader(*rows)
 
     def listed(self, *arguments: str) -> tuple[list[str], int, bool]:
-        """Ids of the events that ``inbox list`` prints, how many match, and whether all rows were read."""
+        """Return the event IDs that ``inbox list`` prints, the number of matches, and whether it read all rows."""
         _, out, _ = self.run("inbox", "list", "--json", *arguments)
         document = json.loads(out)
         return [shown["messageId"] for shown in document["rows"]], document["matching"], document["complete"]

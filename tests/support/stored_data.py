@@ -29,7 +29,7 @@ TENANT = "acme"
 CONSUMER = "orders"
 EVENT_TYPE = "OrderPlaced"
 CENTURY = 100 * 365 * 86_400
-"""Retention of everything, so that samples never become too old."""
+"""The retention period for all data, which is long enough that the samples never expire."""
 
 UPLOAD = b'{"id": "upload"}'
 SECONDS = 600
@@ -39,7 +39,7 @@ _SQL_TABLES = ("inbox", "outbox", "outbox_group")
 
 
 class Rejected(PermanentError):
-    """An error of a handler that dead-letters its message."""
+    """A handler error that dead-letters its message."""
 
     code = "Rejected"
 
@@ -66,7 +66,7 @@ class Pipeline:
 
     Attributes:
         aws: The emulator. The environment must point at it.
-        name: Begins the names of all resources; stored data contains it.
+        name: The prefix of all resource names, which also appears in the stored data.
         database: URL of a PostgreSQL database for inbox and outbox.
         ahead: Seconds by which the clock of the functions is ahead.
         in_flight: Messages that were received and not deleted.
@@ -97,7 +97,7 @@ class Pipeline:
         return self
 
     def __exit__(self, *_):
-        """Delete all that the emulator has, and close the connections that the functions have kept."""
+        """Delete the emulator's resources, and close the connections that the functions have kept."""
         if self.database:
             postgres.database(self.database).close()
         self.aws.reset()
@@ -185,7 +185,7 @@ class Pipeline:
         return Runtime(now=lambda: time.time() + self.ahead, telemetry=self.telemetry)
 
     def wired(self, factory, kind, changed, **options):
-        """What a function of `claim_check.aws.wiring` makes of the variables."""
+        """Call a function from `claim_check.aws.wiring` with the pipeline's variables."""
         return factory(kind.from_environment(self.variables(**changed)), runtime=self.runtime, **options)
 
     def publish(self, *events, **changed):
@@ -280,13 +280,13 @@ class Pipeline:
         return self.wired(wiring.payload_reconciliation, settings.ReconcilerSettings, {})
 
     def post(self, path, document):
-        """Call the upload API; returns the status and the document of its answer."""
+        """Call the upload API, and return the response's status and JSON body."""
         api = self.wired(wiring.upload_api, settings.UploadSettings, {})
         answer = api.handle({"routeKey": f"POST {path}", "body": json.dumps(document)})
         return answer["statusCode"], json.loads(answer["body"])
 
     def upload(self, name):
-        """Ask for a grant and use it; returns the status of S3."""
+        """Request a grant, upload with it, and return S3's status code."""
         grant = self.post("/uploads", declaration(name))[1]["upload"]
         assert grant["url"].startswith(self.aws.endpoint_url)
         request = urllib.request.Request(grant["url"], UPLOAD, grant["headers"], method="PUT")  # noqa: S310 - the emulator

@@ -12,7 +12,7 @@ REGION = "us-east-1"
 
 
 def create_table(clients: Clients, **options: Any) -> str:
-    """A new table of inbox or outbox rows, with the index of open ones; returns its name."""
+    """Create an inbox or outbox table with its index of open rows, and return its name."""
     name = f"rows-{uuid.uuid4()}"
     clients.dynamodb.create_table(
         TableName=name,

@@ -1,4 +1,4 @@
-"""A pipeline with direct uploads, made of the fakes."""
+"""An in-memory pipeline with direct uploads."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ MAX_PAYLOAD = 6 * GIB
 
 @dataclass
 class UploadWorld:
-    """One pipeline, its bucket and its queue; processes come and go.
+    """One pipeline's bucket and queue, which outlive the processes that use them.
 
     Attributes:
         fifo: Whether the queue is FIFO.
-        quota: Whether a request of a tenant may be answered.
-        world: What is outside the processes.
+        quota: Decides whether a tenant's request is allowed.
+        world: The in-memory services.
     """
 
     fifo: bool = False
@@ -40,7 +40,7 @@ class UploadWorld:
         self.world.objects = self.store = FakeUploadStore(self.world.clock, faults=self.world.faults)
 
     def producer(self, **options: Any) -> Producer:
-        """A producer in a new process."""
+        """Create a producer, as a cold start would."""
         world = self.world
         store = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=86_400, runtime=world.clock.runtime())
         return Producer(
@@ -52,14 +52,14 @@ class UploadWorld:
         )
 
     def uploads(self, **options: Any) -> Uploads:
-        """The function's inside, in a new process."""
+        """Create the service that the upload function calls, as a cold start would."""
         runtime, url = self.world.clock.runtime(telemetry=self.world.telemetry), self.world.queue_url
         given: dict[str, Any] = {"max_payload_bytes": MAX_PAYLOAD, "before_send_seconds": 86_400, **options}
         settings = UploadSettings(bucket=BUCKET, queue_url=url, **given)
         return Uploads(self.store, self.producer(), settings, runtime=runtime, quota=self.quota)
 
     def call(self, route: str, document: object, *, tenant_claim: str | None = None, **request: Any) -> Any:
-        """Answer one request of the HTTP API: its status, and its document."""
+        """Handle one HTTP API request, and return the response's status and JSON body."""
         api = UploadApi(
             self.uploads(), runtime=self.world.clock.runtime(telemetry=self.world.telemetry), tenant_claim=tenant_claim
         )
@@ -75,14 +75,14 @@ class UploadWorld:
         return self.call(CONFIRM_ROUTE, document)
 
     def uploaded(self, document: dict[str, Any], content: bytes = CONTENT) -> Grant:
-        """Grant and upload, without a confirm."""
+        """Request a grant and upload the file, but don't confirm it."""
         grant = self.uploads().grant(document)
         assert self.store.upload(grant.put, content) in {200, 412}
         return grant
 
 
 def declaration(content: bytes = CONTENT, **changed: object) -> dict[str, Any]:
-    """A declaration; fields that are changed to None are left out."""
+    """Build an upload declaration. Fields that are set to None are left out."""
     fields: dict[str, Any] = {
         "tenantId": TENANT,
         "eventType": EVENT_TYPE,

@@ -1,4 +1,4 @@
-"""A pipeline of webhooks in memory, whose requests are recorded instead of sent."""
+"""An in-memory webhook pipeline, whose requests are recorded instead of sent."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ATTEMPTS = 1 + len(WEBHOOK_DELAYS)
 
 
 class Deliveries:
-    """A pipeline of webhooks, and a record of the requests by endpoint."""
+    """A webhook pipeline, and the requests that each endpoint has received."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, endpoints: InMemoryEndpoints) -> None:
         """Answer all requests with 204, until `answers` says otherwise."""
@@ -62,7 +62,7 @@ class Deliveries:
         self.world.settle(self.consumer, rounds=rounds)
 
     def consumer(self) -> Consumer:
-        """A new process."""
+        """Create a consumer, as a cold start would."""
         return self.world.consumer(
             lambda message, _: self.handler.handle(message), max_attempts=ATTEMPTS, access="none"
         )

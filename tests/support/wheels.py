@@ -1,4 +1,4 @@
-"""Wheels and project folders that tests of the Lambda asset make themselves."""
+"""Builds wheels and project folders for the tests of the Lambda asset."""
 
 import base64
 import hashlib

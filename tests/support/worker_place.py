@@ -30,7 +30,7 @@ from claim_check_ops.__main__ import main
 loop.RELEASE_SECONDS = loop.SETTLE_SECONDS = 60
 main()
 """
-"""``claim-check``, whose worker has more time for its last calls: this machine may be busy."""
+"""Runs ``claim-check`` with more time for a worker's last calls, because the machine may be busy."""
 
 HANDLERS = '''
 """Handlers that tell when they start, and wait to be let go."""
@@ -73,7 +73,7 @@ def quitting(message: Message, tx: Transaction) -> None:
 
 @dataclass
 class Place:
-    """A pipeline of this test's own, and the folder of its handlers."""
+    """One test's pipeline, and the folder that holds its handlers."""
 
     aws: EmbeddedAws
     clients: Clients
@@ -119,7 +119,7 @@ class Place:
 
     @contextmanager
     def worker(self, *options: str, handler: str = "handle", **environment: str) -> Iterator[subprocess.Popen[str]]:
-        """A worker process, killed at the end unless it has ended."""
+        """Start a worker process, and kill it at the end if it's still running."""
         variables = self.aws.process_environment() | {
             "MARKS": str(self.folder),
             "EFFECTS": f"{self.name}-effects",

@@ -1,4 +1,4 @@
-"""Workers on the fakes: processes that can die at any call, and queues that end a run once they are empty."""
+"""Runs workers on fakes, with processes that can crash at any call, and queues that end a run when they're empty."""
 
 from __future__ import annotations
 
@@ -39,12 +39,12 @@ def beat(world: Fakes, worker: Worker, seconds: float) -> None:
 
 @dataclass
 class Process:
-    """A process and its calls of the services: once it has died, none gets through.
+    """Tracks a process's calls to the services, and blocks them once it has crashed.
 
     Attributes:
         calls: Names of the calls so far.
-        dies_at: The call at which it dies: name, number of that name from 0, and when.
-        died: Whether it did.
+        dies_at: The call to crash at: its name, its index among the calls with that name, and before or after it.
+        died: Whether it has crashed.
     """
 
     calls: list[str] = field(default_factory=list)
@@ -96,11 +96,11 @@ class Polled:
     """A receiving queue that lets time pass when nothing is visible, and ends the worker when nothing is left.
 
     Attributes:
-        world: Whose queue it is.
+        world: The fakes that hold the queue.
         process: The process.
         queue: The queue as the process sees it.
-        worker: Who polls.
-        rounds: How often time may pass.
+        worker: The worker that polls it.
+        rounds: How many times the clock may be advanced.
         ends: Whether an empty queue ends the worker.
     """
 
@@ -112,7 +112,7 @@ class Polled:
     ends: bool = True
 
     def receive_batch(self, queue_url: str, **how: Any) -> list[Delivery]:
-        """Receive; when there is nothing, let what is under way end first."""
+        """Receive a batch. If the queue has none, first let the work in progress finish."""
         found: list[Delivery] = self.queue.receive_batch(queue_url, **how)
         if not found and self.worker is not None:
             self._nothing(self.worker)
@@ -159,10 +159,10 @@ def _is_idle(worker: Worker) -> bool:
 
 @dataclass
 class Pauses:
-    """Stands in for waiting: time passes at once.
+    """Replaces waiting by advancing the clock.
 
     Attributes:
-        seconds: What was waited for, in order.
+        seconds: The length of each wait, in order.
     """
 
     world: Fakes
@@ -177,12 +177,12 @@ class Pauses:
 
 @dataclass
 class Started:
-    """A worker, what it is made of, and the thread it runs in.
+    """A worker, its test doubles, and the thread that it runs on.
 
     Attributes:
         worker: The worker.
         process: Its process.
-        pauses: What it waited for.
+        pauses: Its recorded waits.
         alive: One entry per sign of life.
     """
 
@@ -206,12 +206,12 @@ class Started:
             self.error = error
 
     def stop(self) -> None:
-        """Ask it to stop, and wait until it starts nothing any more: what is asked is noticed by another thread."""
+        """Ask the worker to stop, and wait until its other thread has noticed and starts no more work."""
         self.worker.stop()
         wait_for(lambda: self.worker._schedule._closed, "the stop")
 
     def join(self) -> None:
-        """Wait for its end, and raise what it raised."""
+        """Wait for the worker to finish, and re-raise its exception, if any."""
         assert self.thread is not None
         self.thread.join(PATIENCE_SECONDS)
         assert not self.thread.is_alive(), "the worker does not end"
@@ -232,7 +232,7 @@ def make_worker(
     consumer: dict[str, Any] | None = None,
     **options: Any,
 ) -> Started:
-    """A worker in a process of its own."""
+    """Create a worker with its own simulated process."""
     process = process or Process()
     queue = process.sees(world.queue)
     made = world.consumer(
@@ -260,27 +260,27 @@ def make_worker(
 
 
 class Gate:
-    """A handler's waiting: it reports that it has come, and goes on when it may."""
+    """Blocks handlers until the test releases them, and reports when they arrive."""
 
     def __init__(self) -> None:
         self._reached = threading.Semaphore(0)
         self._open = threading.Event()
 
     def wait(self) -> bool:
-        """In the handler: arrive, and wait."""
+        """Report a handler's arrival, and block until the gate opens."""
         self.arrive()
         assert self._open.wait(PATIENCE_SECONDS), "nobody opened the gate"
         return True
 
     def arrive(self) -> None:
-        """In the handler: arrive, and go on."""
+        """Report a handler's arrival without blocking."""
         self._reached.release()
 
     def reached(self, times: int = 1) -> None:
-        """In the test: wait until handlers have come."""
+        """Wait until the handlers have arrived."""
         for _ in range(times):
             assert self._reached.acquire(timeout=PATIENCE_SECONDS), "no handler came"
 
     def open(self) -> None:
-        """In the test: let them go on."""
+        """Release the waiting handlers."""
         self._open.set()

@@ -148,7 +148,7 @@ JSON = st.recursive(
 )
 
 
-# FIELD: aws-powertools/powertools-lambda-typescript#4411
+# Regression test for aws-powertools/powertools-lambda-typescript#4411.
 @given(st.text() | JSON.map(json.dumps) | st.dictionaries(st.sampled_from(list(changed())), JSON).map(json.dumps))
 def test_decoding_any_body_succeeds_or_raises_an_envelope_error(body: str) -> None:
     try:

@@ -113,7 +113,7 @@ CASES: list[tuple[str, object, str]] = [
 ]
 
 
-# FIELD: raol/amazon-sqs-net-extended-client-lib#39 (too many attributes are refused before S3 is touched)
+# Regression test for raol/amazon-sqs-net-extended-client-lib#39: too many attributes must fail before the upload.
 @pytest.mark.parametrize("name, value, problem", CASES)
 def test_invalid_event_error_names_the_field_problem_limit_and_fix(name: str, value: object, problem: str) -> None:
     with pytest.raises(InvalidEvent) as caught:
@@ -158,7 +158,7 @@ def test_a_value_exactly_at_the_limit_is_accepted(name: str, value: object) -> N
     assert getattr(made, name) == value
 
 
-# FIELD: timothymugayi/boto3-sqs-extended-client-lib#8
+# Regression test for timothymugayi/boto3-sqs-extended-client-lib#8.
 def test_event_copies_the_callers_attributes_and_domain_ref() -> None:
     attributes, domain_ref = {"order": "1"}, {"documentId": "doc-1"}
     made = event(attributes=attributes, domain_ref=domain_ref)

@@ -155,7 +155,7 @@ def test_an_imported_function_gets_grants_and_a_warning_about_its_environment() 
 @pytest.mark.parametrize(
     "settings,says",
     [
-        # FIELD: seek-oss/skuba#1408
+        # Regression test for seek-oss/skuba#1408.
         ({"function_options": {"reserved_concurrent_executions": 5}}, "must be at least max_concurrency = 10"),
         (
             {"max_concurrency": 10, "provisioned_pollers": lambda_.ProvisionedPollerConfig(maximum_pollers=20)},

@@ -312,7 +312,7 @@ def test_the_alarm_for_a_redrive_in_progress_sends_no_notifications(sample: Samp
     assert not {"AlarmActions", "OKActions"} & sample.alarm("RedriveRunning").keys()
 
 
-# FIELD: cdklabs/cdk-monitoring-constructs#109, cdklabs/construct-hub#1779, getlift/lift#337
+# Regression test for cdklabs/cdk-monitoring-constructs#109, cdklabs/construct-hub#1779, and getlift/lift#337.
 def test_the_dlq_alarm_counts_visible_messages_in_two_of_three_periods(sample: Sample) -> None:
     """Sent does not count what SQS moves, NotVisible counts who only looks, and an idle queue sends nothing."""
     alarm = sample.alarm("DeadLetters")

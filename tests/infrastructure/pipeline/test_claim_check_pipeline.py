@@ -185,7 +185,7 @@ def test_a_supplied_bucket_queue_and_inbox_are_used_instead_of_new_ones(sample: 
         assert sample.plain.node.try_find_child(part) is not None
 
 
-# FIELD: aws-solutions-library-samples/accelerated-intelligent-document-processing-on-aws#761
+# Regression test for aws-solutions-library-samples/accelerated-intelligent-document-processing-on-aws#761.
 def test_every_pipeline_has_alarms_for_dead_letters_backlog_throttling_and_retention(sample: Sample) -> None:
     for pipeline, service, age in (
         (sample.plain, "Plain", 3600),

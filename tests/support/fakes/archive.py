@@ -18,14 +18,14 @@ from claim_check.testing.faults import Faults
 
 @dataclass
 class FakeArchive:
-    """The `DeadLetterArchive` port. It keeps messages as they are stored, so that what is read went through JSON.
+    """An in-memory `DeadLetterArchive`. It stores messages as JSON, as the real one does.
 
     Calls: ``archive_put``, ``archive_read``, ``archive_remove``.
 
     Attributes:
-        faults: Failures to come.
+        faults: Injects failures into its calls.
         objects: Stored messages by key.
-        refuse_removal: SQS ids of messages that are not removed.
+        refuse_removal: The SQS IDs of the messages whose removal fails.
     """
 
     faults: Faults = field(default_factory=Faults)
@@ -33,7 +33,7 @@ class FakeArchive:
     refuse_removal: set[str] = field(default_factory=set)
 
     def put(self, message: ArchivedMessage) -> bool:
-        """Store a message unless it is there."""
+        """Store a message unless it's already archived."""
         with self.faults.around("archive_put"):
             key = archive_key(message.delivery)
             if key in self.objects:

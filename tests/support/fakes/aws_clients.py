@@ -1,4 +1,4 @@
-"""Clients of boto3 that answer what operators ask about functions and queues."""
+"""Fake boto3 clients for the CLI's queries about functions and queues."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class FakeSts:
 
 @dataclass
 class FakeLambda:
-    """Functions by name, with their environment variables, and the event source mappings of one, by their states."""
+    """A Lambda client that lists functions with their variables, and one function's event source mappings."""
 
     functions: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     mappings: list[str] = field(default_factory=lambda: ["Enabled"])
@@ -70,7 +70,7 @@ class QueueTags:
 
 @dataclass
 class FakeSqs(QueueTags):
-    """Queues by URL, with the attributes that differ from those of an empty one."""
+    """An SQS client that describes queues by URL. Attributes default to those of an empty queue."""
 
     queues: dict[str, dict[str, object]] = field(default_factory=dict)
     error: str | None = None
@@ -94,13 +94,13 @@ class FakeSqs(QueueTags):
 
 @dataclass
 class FakeCloudWatch:
-    """Metrics minute by minute, by the name of queue or function and their own, and alarms in ALARM."""
+    """A CloudWatch client with per-minute metrics, keyed by resource and metric name, and with firing alarms."""
 
     metrics: Mapping[tuple[str, str], list[float]] = field(default_factory=dict)
     alarms: list[dict[str, object]] = field(default_factory=list)
 
     def get_metric_data(self, *, MetricDataQueries: list[dict[str, Any]], **request: Any) -> dict[str, Any]:  # noqa: N803 - as boto3
-        """The last result first: AWS promises no order."""
+        """Return the results in reverse, because AWS guarantees no order."""
         results = []
         for query in MetricDataQueries:
             metric = query["MetricStat"]["Metric"]

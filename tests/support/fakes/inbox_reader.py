@@ -13,7 +13,7 @@ from claim_check.testing.faults import Faults
 from claim_check.testing.inbox import InMemoryInbox
 
 PAGE_ROWS = 20
-"""Rows of one page of the index; DynamoDB's pages have up to 1 MB."""
+"""The number of rows in a page of the index. DynamoDB's pages hold up to 1 MB."""
 
 
 @dataclass
@@ -21,8 +21,8 @@ class FakeInboxReader:
     """Reads rows. Its calls are named ``get_rows`` (a batch of keys) and ``query`` (a page) in `faults`.
 
     Attributes:
-        rows_by_key: All rows there are.
-        faults: Failures to come.
+        rows_by_key: The table's rows.
+        faults: Injects failures into its calls.
     """
 
     rows_by_key: Mapping[str, InboxRow]

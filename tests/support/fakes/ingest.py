@@ -1,4 +1,4 @@
-"""A bucket in memory that remembers its true history, and the events that it would send."""
+"""An in-memory bucket that records its history, and builds the events that S3 would send."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ class Version:
     """One version of an object.
 
     Attributes:
-        version_id: Its id; None where the bucket keeps no versions.
+        version_id: Its ID, or None in an unversioned bucket.
         content: Its bytes; None for a delete marker.
-        written_at: When.
+        written_at: When it was written.
     """
 
     version_id: str | None
@@ -52,12 +52,12 @@ class FakeBucket:
     """An S3 bucket: `ObjectReader` and `ObjectListing`, and the events that it would send.
 
     Attributes:
-        clock: Dates what is written.
-        faults: Failures to come.
+        clock: Provides the modification times.
+        faults: Injects failures into its calls.
         versioned: Whether it keeps versions.
-        page_objects: Objects of one page of a listing.
+        page_objects: The number of objects in a page of a listing.
         versions: Versions by key, the newest last.
-        history: By key, the states that were current, in their true order; before the first there was nothing.
+        history: Each key's successive states. The object didn't exist before the first.
         bodies: Every body that was opened.
         archived: The keys of the objects that need a restore.
     """
@@ -94,7 +94,7 @@ class FakeBucket:
         return self._record(f"{family}:DeleteMarkerCreated", key, {"versionId": marker.version_id})
 
     def remove_version(self, key: str, version: Version) -> dict[str, Any]:
-        """Remove a version, or a delete marker, for good."""
+        """Permanently delete a version or a delete marker."""
         self.versions[key].remove(version)
         self._changed(key)
         return self._record("ObjectRemoved:Delete", key, {"versionId": version.version_id})

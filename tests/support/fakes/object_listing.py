@@ -1,4 +1,4 @@
-"""A bucket in memory, as far as the `ObjectListing` port goes."""
+"""An in-memory bucket that implements only `ObjectListing`."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ class FakeListing:
     """The `ObjectListing` port; its call is named ``page`` in `faults`.
 
     Attributes:
-        faults: Failures to come.
+        faults: Injects failures into its calls.
         objects: What is listed, by bucket and key.
-        page_size: Objects that one answer holds.
+        page_size: The number of objects in a response.
     """
 
     faults: Faults = field(default_factory=Faults)
@@ -28,7 +28,7 @@ class FakeListing:
     page_size: int = PAGE
 
     def pages(self, *, bucket: str, prefix: str = "", start_after: str = "") -> Iterator[Sequence[ListedObject]]:
-        """Objects in the order of their keys' bytes."""
+        """List the objects in the byte order of their keys."""
         while True:
             with self.faults.around("page"):
                 found = sorted(

@@ -1,4 +1,4 @@
-"""A DynamoDB in memory, as far as the outbox goes: rows, groups, transactions, and the stream of what was inserted."""
+"""An in-memory DynamoDB outbox table, with rows, groups, transactions, and a stream of inserts."""
 
 from __future__ import annotations
 
@@ -24,12 +24,12 @@ class FakeOutboxTable(OutboxItems):
 
     Attributes:
         name: Name of the table.
-        faults: Failures to come.
+        faults: Injects failures into its calls.
         items: Rows by key.
         groups: Groups by key.
         applied: Writes to other tables that were committed, in order.
         stream: Keys of what was inserted, in order, group items too.
-        refuse_write: Number of the write that its condition refuses, if any.
+        refuse_write: The index of the write whose condition fails, if any.
     """
 
     name: str = OUTBOX
@@ -82,7 +82,7 @@ class FakeOutboxTable(OutboxItems):
         return ItemLeases(self, run)
 
     def wait(self, seconds: float) -> bool:  # noqa: ARG002 - the stream reports new rows
-        """Nothing: the stream reports new rows."""
+        """Do nothing, because the stream reports new rows."""
         return False
 
     # --- Leases -----------------------------------------------------------------------------------------------------
@@ -125,7 +125,7 @@ class FakeOutboxTable(OutboxItems):
             return True
 
     def settle_head(self, row: OutboxRow, *, group: str, owner: str) -> bool:
-        """What became of the first row of a group, which is taken off."""
+        """Record the outcome of a group's first row, and remove it from the group."""
         with self.faults.around("settle_head"), self._lock:
             present = self.items.get(row.key)
             if present is None or present.state != "PENDING" or not self._pop(row.place, group, owner):
@@ -135,7 +135,7 @@ class FakeOutboxTable(OutboxItems):
             return True
 
     def drop_head(self, key: str, *, group: str, owner: str) -> bool:
-        """The first name of a group whose row is not to be sent any more."""
+        """Remove a group's first entry, whose row no longer needs to be sent."""
         with self.faults.around("drop_head"), self._lock:
             present, place = self.items.get(key), key.partition("#")[2]
             if present is not None and present.state not in {"SENT", "DISCARDED"}:
@@ -146,7 +146,7 @@ class FakeOutboxTable(OutboxItems):
             return True
 
     def _once(self, owner: str, group: str, place: str, what: str) -> bool:
-        """Whether this very request was committed before: its client token says so."""
+        """Return whether a request with the same client token has already been committed."""
         return f"{owner} {group} {place} {what}" in self._tokens
 
     def _pop(self, place: str, key: str, owner: str) -> bool:
@@ -159,7 +159,7 @@ class FakeOutboxTable(OutboxItems):
     # --- Transactions -----------------------------------------------------------------------------------------------
 
     def commit(self, writes: Sequence[TableWrite], *, token: str) -> int | None:
-        """All writes or none."""
+        """Apply the writes atomically."""
         assert 0 < len(token) <= 36
         with self.faults.around("commit"), self._lock:
             if token in self._tokens:
@@ -185,7 +185,7 @@ class FakeOutboxTable(OutboxItems):
         return None
 
     def apply(self, writes: Sequence[TableWrite]) -> None:
-        """Write, without a look at conditions: an inbox's transaction has looked."""
+        """Apply writes without checking their conditions, which the inbox's transaction has already done."""
         with self._lock:
             for write in writes:
                 key = str(write.key.get(PARTITION_KEY))
@@ -209,7 +209,7 @@ class FakeOutboxTable(OutboxItems):
         return write.table == OUTBOX and not key.startswith(OUTBOX_GROUP_MARK)
 
     def _may_put(self, write: TableWrite) -> bool:
-        """A new row where there is none, or a failed one where it is still failed."""
+        """Allow a new row if none exists, or the replacement of a row that is still failed."""
         present = self.items.get(str(write.key[PARTITION_KEY]))
         if ":failed" in write.values:
             return present is not None and present.state == "FAILED"

@@ -1,4 +1,4 @@
-"""Telemetry that remembers, and refuses what must not be logged."""
+"""Telemetry that records its calls, and rejects fields that must not be logged."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class RecordedTelemetry:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def log(self, level: Level, event: str, **fields: str | float | None) -> None:
-        """Remember a line; a field off the allow list is a mistake of the caller's, so it fails loudly here."""
+        """Record a log line. Fail if it has a field that isn't on the allow list."""
         unknown = fields.keys() - rules.ALLOWED_FIELDS
         assert not unknown, f"log fields that are not on the allow list: {sorted(unknown)}"
         with self._lock:
@@ -46,13 +46,13 @@ class RecordedTelemetry:
             self._pending[metric] = rules.combine(metric, self._pending.get(metric), value)
 
     def flush(self) -> None:
-        """Remember what was counted since the last flush."""
+        """Record the metrics that were counted since the last flush."""
         with self._lock:
             if self._pending:
                 self.flushed.append(dict(self._pending))
                 self._pending.clear()
 
     def events(self, level: Level | None = None) -> list[str]:
-        """Events of the lines of a level, or of all."""
+        """Return the event names that were logged at one level, or at any."""
         with self._lock:
             return [line.event for line in self.lines if level in {None, line.level}]

@@ -1,4 +1,4 @@
-"""Direct uploads in memory: what S3 does with a presigned PUT, with tags, and with what is never confirmed."""
+"""An in-memory model of direct uploads to S3: presigned PUTs, tags, and the expiry of unconfirmed objects."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ OK, FORBIDDEN, EXISTS, BAD_DIGEST = 200, 403, 412, 400
 
 @dataclass
 class FakeUploadStore(InMemoryObjects):
-    """A `InMemoryObjects` that is an `UploadStore`, too.
+    """An `InMemoryObjects` that also implements `UploadStore`.
 
     Attributes:
-        granted: Every grant, with its place and its end, by URL.
+        granted: Every grant, with its location and expiry time, by URL.
         tag_sets: Tags by bucket and key.
     """
 
@@ -68,7 +68,7 @@ class FakeUploadStore(InMemoryObjects):
     # --- What happens outside ---------------------------------------------------------------------------------------
 
     def upload(self, put: SignedPut, content: bytes, **changed: str) -> int:
-        """What S3 answers to a client that uploads, perhaps with other headers (``_`` for ``-``) than were granted."""
+        """Upload as a client would, and return S3's response. In header overrides, ``_`` stands for ``-``."""
         bucket, key, expires_at, signed = self.granted[put.url]
         headers = {**put.headers, **{name.replace("_", "-"): value for name, value in changed.items()}}
         if self.clock.now() > expires_at or headers != dict(signed):
@@ -85,7 +85,7 @@ class FakeUploadStore(InMemoryObjects):
         return OK
 
     def expire_unconfirmed(self) -> None:
-        """What the lifecycle rule for unconfirmed uploads deletes by now."""
+        """Apply the lifecycle rule for unconfirmed uploads, as of now."""
         now = self.clock.now()
         for (bucket, key), tags in list(self.tag_sets.items()):
             found = self._current(bucket, key)

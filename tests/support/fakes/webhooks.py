@@ -1,4 +1,4 @@
-"""Endpoints of webhooks without DynamoDB."""
+"""An in-memory table of webhook endpoints."""
 
 from __future__ import annotations
 

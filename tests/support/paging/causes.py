@@ -1,4 +1,4 @@
-"""What goes wrong in a `Scene`, from now on."""
+"""Functions that each start an incident in a `Scene`."""
 
 import json
 from functools import partial

@@ -17,7 +17,7 @@ _POISON_RECEIVES = 3
 
 
 class Change(NamedTuple):
-    """An alarm, by its ID, went into a state."""
+    """A state change of the alarm with this ID."""
 
     minute: int
     alarm: str
@@ -38,7 +38,7 @@ class Pager:
         self._stop_sampling = account.every(MINUTE, self.sample_queues)
 
     def sample_hourly(self):
-        """Make days cheap. From now on, only the alarms with hourly periods see enough of SQS's metrics."""
+        """Speed up long waits. From now on, only the alarms with hourly periods see enough of SQS's metrics."""
         self._stop_sampling()
         self._stop_sampling = self._account.every(60 * MINUTE, self.sample_queues)
 
@@ -50,7 +50,7 @@ class Pager:
         self._samples[_key(namespace, name, dimensions)].append(Sample(self.minute, value))
 
     def sample_queues(self):
-        """Report what SQS does, at most once a minute."""
+        """Report SQS's metrics, at most once a minute."""
         if self._sampled_minute == self.minute:
             return
         self._sampled_minute = self.minute

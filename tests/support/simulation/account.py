@@ -45,7 +45,7 @@ class Datum:
 
 @dataclass
 class Timer:
-    """Calls ``action`` every so many seconds."""
+    """Calls ``action`` at a fixed interval."""
 
     next_at: float
     seconds: float
@@ -68,7 +68,7 @@ class Account:
         invocations: Each `Invocation` so far.
         before_call: Functions of service, operation, and request. They see each API call, and can raise its error.
         checks: Functions that are called whenever something can have expired.
-        timers: Those from `every`.
+        timers: The timers that `every` created.
     """
 
     def __init__(self, aws, monkeypatch, *, one_message=False):
@@ -173,7 +173,7 @@ class Account:
             self._expire()
 
     def wait_until(self, *, day):
-        """Let time pass until so many days after the start."""
+        """Advance the clock to the given number of days after the start."""
         self.wait(days=day - (self.clock.now() - self.started_at) / DAY)
 
     def _advance_to(self, moment):

@@ -28,7 +28,7 @@ class Message:
 
     @property
     def receipt_handle(self):
-        """That of its latest receive."""
+        """The receipt handle from the latest receive."""
         return f"{self.id}/{self.receives}"
 
     def to_api(self):
@@ -46,7 +46,7 @@ class Queue:
     """A queue.
 
     Attributes:
-        properties: Those in the template.
+        properties: Its properties in the template.
         activity: When a message was ``sent``, ``received``, or ``deleted``, or a receive was ``empty``.
     """
 
@@ -67,12 +67,12 @@ class Queue:
 
     @property
     def retention(self):
-        """In seconds."""
+        """The retention period, in seconds."""
         return self.properties.get("MessageRetentionPeriod", 4 * DAY)
 
     @property
     def messages(self):
-        """All that haven't expired."""
+        """The messages that haven't expired."""
         oldest = self._now() - self.retention
         self._messages = [message for message in self._messages if message.sent_at > oldest]
         return list(self._messages)
@@ -153,7 +153,7 @@ class Queue:
         self._messages = []
 
     def _move(self, message, dlq):
-        """Only a FIFO queue's message starts its retention again."""
+        """Move a message to the dead-letter queue. Its retention restarts only on a FIFO queue."""
         self._messages.remove(message)
         message.arrived_at = self._now()
         message.system["DeadLetterQueueSourceArn"] = self.arn

@@ -48,7 +48,7 @@ class Stack:
         }
 
     def resolve(self, value):
-        """A part of the template without its references."""
+        """Resolve the references in part of the template."""
         match value:
             case {"Ref": logical_id}:
                 return self.ref(logical_id)

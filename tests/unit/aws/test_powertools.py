@@ -46,7 +46,7 @@ def emitted(out: str) -> list[dict[str, object]]:
     return [json.loads(line) for line in out.splitlines() if line.strip()]
 
 
-# FIELD: aws-powertools/powertools-lambda-typescript#1529
+# Regression test for aws-powertools/powertools-lambda-typescript#1529.
 def test_many_values_of_a_metric_are_emitted_as_one_sum(capsys: pytest.CaptureFixture[str]) -> None:
     telemetry, _ = make()
     for _ in range(150):
@@ -149,7 +149,7 @@ def imported_by(statement: str) -> set[str]:
     return printed_by(f"import sys\n{statement}\nprint(*sorted(sys.modules))")
 
 
-# FIELD: awslabs/amazon-sqs-python-extended-client-lib#27 (no side effect of an import)
+# Regression test for awslabs/amazon-sqs-python-extended-client-lib#27: importing must have no side effects.
 def test_importing_the_library_imports_neither_boto3_nor_powertools() -> None:
     modules = imported_by("from claim_check import *")
     assert "claim_check.consume.batch" in modules

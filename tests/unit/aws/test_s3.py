@@ -64,7 +64,7 @@ def put(store: S3ObjectStore) -> str | None:
     )
 
 
-# FIELD: adobe/S3Mock#2790 (code first, 304), apache/james-project#3152 (409)
+# Regression test for adobe/S3Mock#2790 (304, and checking the error code first) and apache/james-project#3152 (409).
 @pytest.mark.parametrize(
     "code, status, error",
     [
@@ -112,7 +112,7 @@ def test_a_304_response_to_a_put_raises_object_exists_and_logs_a_warning(
     assert "304" in caplog.text
 
 
-# FIELD: aws/aws-sdk-java#974 (403 and 404 told apart)
+# Regression test for aws/aws-sdk-java#974: 403 and 404 must be told apart.
 @pytest.mark.parametrize(
     "code, status, error",
     [
@@ -234,7 +234,7 @@ def test_a_put_sends_if_none_match_and_a_sha256(client: Any, stub: Stubber) -> N
     assert put(S3ObjectStore(client)) is None
 
 
-# FIELD: floci-io/floci#3083
+# Regression test for floci-io/floci#3083.
 @pytest.mark.parametrize(
     "checksum",
     [
@@ -294,7 +294,7 @@ PARTS: dict[str, Callable[[S3ObjectStore], object]] = {
 }
 
 
-# FIELD: adobe/S3Mock#2790 (code first, 304), apache/james-project#3152 (409)
+# Regression test for adobe/S3Mock#2790 (304, and checking the error code first) and apache/james-project#3152 (409).
 @pytest.mark.parametrize(
     "code, status, error",
     [

@@ -122,7 +122,8 @@ def test_a_send_rejected_after_an_sdk_retry_is_reported_as_retryable(whole_call:
         assert SqsQueue(answering).send_batch(URL, [message()]) == [SendResult(error_code="AccessDenied")]
 
 
-# FIELD: awslabs/amazon-sqs-java-extended-client-lib#9, awslabs/amazon-sqs-python-extended-client-lib#28
+# Regression test for awslabs/amazon-sqs-java-extended-client-lib#9 and
+# awslabs/amazon-sqs-python-extended-client-lib#28.
 def test_receipt_handles_are_passed_through_unchanged(client: Any, stub: Stubber) -> None:
     handle = "AQEB...-abc-def-..SEPARATOR..-/+="
     stub.add_response(
@@ -154,7 +155,8 @@ def visibility_call(stub: Stubber, sent: list[VisibilityChange], failed: tuple[i
     )
 
 
-# FIELD: aws-powertools/powertools-lambda-java#663 (chunks of ten), NangoHQ/nango#7334 (Failed is looked at)
+# Regression test for aws-powertools/powertools-lambda-java#663 (batches of ten) and NangoHQ/nango#7334 (partial
+# failures).
 def test_visibility_changes_are_batched_by_ten_and_failures_are_retried_once(client: Any, stub: Stubber) -> None:
     wanted = changes(25)
     visibility_call(stub, wanted[:10], failed=(3,))
@@ -247,7 +249,7 @@ def test_a_failed_receive_request_maps_to_the_right_error(
     assert "secret" not in str(caught.value)
 
 
-# FIELD: co-go/sqs-extended-client-go#153 (Failed is looked at), and what failed is tried once more
+# Regression test for co-go/sqs-extended-client-go#153 (partial failures).
 def test_deletes_are_batched_by_ten_and_failures_are_retried_once(client: Any, stub: Stubber) -> None:
     handles = [f"h{number}" for number in range(12)]
 

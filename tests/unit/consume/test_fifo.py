@@ -179,14 +179,14 @@ def test_one_call_sets_the_same_visibility_timeout_for_a_failed_message_and_late
 
 
 def test_a_failed_group_is_retried_after_the_backoff_not_the_visibility_timeout(fifo: Fakes) -> None:
-    """FIELD: aws/aws-dotnet-messaging#150, awspring/spring-cloud-aws#1415."""
+    """Regression test for aws/aws-dotnet-messaging#150 and awspring/spring-cloud-aws#1415."""
     head, _ = send(fifo, "head", "tail")
     fifo.deliver(fifo.consumer(failing("head")))
     assert fifo.hidden(head.sqs_message_id) <= Backoff().ceiling(1) < VISIBILITY_SECONDS
 
 
 def test_messages_behind_a_failure_are_reported_as_failed_and_stay_queued(fifo: Fakes) -> None:
-    """FIELD: aws/aws-dotnet-messaging#174."""
+    """Regression test for aws/aws-dotnet-messaging#174."""
     sent = send(fifo, "head", "tail")
     failed = fifo.deliver(fifo.consumer(failing("head")))
     assert failed == [one.sqs_message_id for one in sent]
@@ -207,7 +207,7 @@ def test_order_is_preserved_if_sqs_rejects_a_visibility_change(fifo: Fakes) -> N
 
 
 def test_a_group_failure_does_not_carry_over_to_the_next_invocation(fifo: Fakes) -> None:
-    """FIELD: aws-powertools/powertools-lambda-typescript#3673; one process, many invocations."""
+    """Regression test for aws-powertools/powertools-lambda-typescript#3673, which needs a reused process."""
     send(fifo, "head", "tail")
     fails = [True]
 
@@ -245,7 +245,7 @@ def test_records_without_a_group_id_are_treated_as_one_group(fifo: Fakes) -> Non
 
 
 def test_other_groups_keep_running_concurrently_while_one_fails(fifo: Fakes) -> None:
-    """FIELD: aws-powertools/powertools-lambda-python#1927."""
+    """Regression test for aws-powertools/powertools-lambda-python#1927."""
     barrier = threading.Barrier(3, timeout=60)
 
     def handler(message: Message, tx: Transaction) -> None:
@@ -421,7 +421,7 @@ def test_a_message_dead_lettered_again_after_a_redrive_gets_a_new_deduplication_
 
 
 def test_a_dlq_send_retried_after_a_lost_response_is_deduplicated(fifo: Fakes) -> None:
-    """FIELD: awsdocs/amazon-sqs-developer-guide#54 - SQS's own move uses the message id, too."""
+    """Regression test for awsdocs/amazon-sqs-developer-guide#54. SQS's own move also uses the message ID."""
     bad, *_ = send(fifo, "bad", "b")
     fifo.faults.fail("send_batch", Unavailable("no answer"), when="after")
     drain(fifo, lambda: fifo.consumer(failing("bad", error=Unreadable())))
@@ -574,7 +574,7 @@ OFFLOADED = pytest.mark.parametrize("inline", ["auto", "never"], ids=["inline", 
 def test_publishing_the_same_body_under_two_event_ids_queues_two_messages(
     fifo: Fakes, inline: str, names: tuple[str | None, ...]
 ) -> None:
-    """FIELD: measured amazon-sqs-extended-client 1.0.1#fifo-dedup: content-based ids swallow one, or neither."""
+    """Regression test for content-based deduplication, as seen in amazon-sqs-extended-client 1.0.1."""
     publisher = producer(fifo, inline=inline)
     for name in names:
         publisher.publish(movement(name))

@@ -301,7 +301,7 @@ def test_a_denied_head_request_does_not_stop_an_upload(setup: Setup) -> None:
     assert setup.calls == UPLOAD
 
 
-# FIELD: floci-io/floci#3083
+# Regression test for floci-io/floci#3083.
 def test_an_existing_object_is_reused_despite_its_composite_checksum(setup: Setup) -> None:
     """412 at the completion: length, our own metadata and age decide."""
     claim = setup.put()
@@ -357,7 +357,7 @@ def test_a_lost_response_retries_only_the_affected_request_and_not_the_whole_upl
     assert setup.calls.count("put_if_absent") == 0
 
 
-# FIELD: apache/james-project#3152
+# Regression test for apache/james-project#3152.
 def test_a_409_on_completion_restarts_the_whole_upload(setup: Setup) -> None:
     setup.faults.fail("complete_upload_if_absent", WriteConflict(), times=2)
     setup.put()

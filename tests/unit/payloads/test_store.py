@@ -59,7 +59,7 @@ def forged(claim: Claim, **parts: Any) -> Claim:
     return replace(claim, key=object_keys.object_key(**known, **parts))
 
 
-# FIELD: amazon-sqs-extended-client 1.0.1 (a pointer may name any bucket)
+# Regression test for a pointer that names another bucket, which amazon-sqs-extended-client 1.0.1 accepts.
 def test_a_claim_that_points_elsewhere_is_rejected_before_s3_is_called(
     payloads: PayloadStore, objects: InMemoryObjects
 ) -> None:

@@ -208,7 +208,7 @@ def test_abandon_releases_the_connection_without_verifying() -> None:
     assert not stream.verified
 
 
-# FIELD: boto/botocore#1245
+# Regression test for boto/botocore#1245.
 def test_reading_zero_bytes_consumes_nothing() -> None:
     stream, source = stream_of(b"abc")
     assert stream.read(0) == b""

@@ -133,7 +133,7 @@ def test_different_content_at_the_key_raises_payload_conflict(setup: Setup, othe
     assert claim.key not in str(caught.value)
 
 
-# FIELD: floci-io/floci#3083
+# Regression test for floci-io/floci#3083.
 @pytest.mark.parametrize("checksum", [None, Checksum("CRC64NVME", bytes(8))], ids=["multipart", "copied"])
 def test_an_object_without_a_full_sha256_is_compared_by_its_metadata(setup: Setup, checksum: Checksum | None) -> None:
     claim = setup.put()
@@ -146,7 +146,7 @@ def test_an_object_without_a_full_sha256_is_compared_by_its_metadata(setup: Setu
         setup.put()
 
 
-# FIELD: apache/james-project#3152
+# Regression test for apache/james-project#3152.
 def test_409_is_retried_with_backoff(setup: Setup) -> None:
     setup.objects.faults.fail("put_if_absent", WriteConflict(), times=2)
     setup.put()

@@ -25,7 +25,7 @@ def test_batches_keep_item_order_and_hold_at_most_ten_items_and_one_mib(sizes: l
         assert len(call) == 10 or sum(item.size for item in call) + following[0].size > 1_048_576
 
 
-# FIELD: awslabs/amazon-sqs-python-extended-client-lib#25
+# Regression test for awslabs/amazon-sqs-python-extended-client-lib#25.
 def test_ten_entries_of_200_000_bytes_are_split_into_two_batches() -> None:
     assert [len(call) for call in pack([Item(index, 200_000) for index in range(10)])] == [5, 5]
 
@@ -48,7 +48,7 @@ def test_an_oversized_item_gets_its_own_request() -> None:
     ]
 
 
-# FIELD: a-h/stream#8
+# Regression test for a-h/stream#8.
 def test_packing_respects_a_custom_size_limit() -> None:
     limits = Limits(entries=10, size=256 * 1024)
     assert [len(call) for call in pack([Item(index, 100_000) for index in range(3)], limits)] == [2, 1]

@@ -25,7 +25,7 @@ def test_size_is_the_total_bytes_of_the_body_and_attributes(message: OutgoingMes
     assert message.size == len(b"".join(parts)) == size_of(message)
 
 
-# FIELD: Particular/NServiceBus.AmazonSQS#318
+# Regression test for Particular/NServiceBus.AmazonSQS#318.
 def test_message_size_includes_the_name_type_and_value_of_each_attribute() -> None:
     attributes = {
         "größe": MessageAttribute(data_type="String", value="ü€😀"),

@@ -122,7 +122,7 @@ def test_empty_and_one_byte_payloads_are_stored_in_s3(setup: Setup, payload: byt
     assert setup.objects.content(BUCKET, result.payload.key) == payload
 
 
-# FIELD: aspecto-io/sns-sqs-big-payload#46 (attributes travel outside the payload, so filters work)
+# Regression test for aspecto-io/sns-sqs-big-payload#46: filters need the attributes to stay on the message.
 def test_the_message_carries_the_events_attributes_and_ids(setup: Setup) -> None:
     setup.producer.publish(
         event(
@@ -169,7 +169,7 @@ def whole_size(setup: Setup) -> int:
     return size_of(setup.messages()[-1].message)
 
 
-# FIELD: awslabs/amazon-sqs-java-extended-client-lib#28 (attributes count)
+# Regression test for awslabs/amazon-sqs-java-extended-client-lib#28: attributes count toward the size.
 @pytest.mark.parametrize("attributes", [{}, {"a.b": "ü" * 300}])
 def test_the_inline_limit_is_inclusive_and_counts_the_whole_message(attributes: dict[str, str]) -> None:
     setup = Setup()
@@ -182,20 +182,20 @@ def test_the_inline_limit_is_inclusive_and_counts_the_whole_message(attributes: 
     assert isinstance(setup.producer.publish(document(largest + 1, **fields)).payload, Claim)
 
 
-# FIELD: co-go/sqs-extended-client-go#81
+# Regression test for co-go/sqs-extended-client-go#81.
 def test_the_inline_limit_is_capped_at_the_queues_maximum_message_size() -> None:
     setup = Setup(inline_limit=10**6, max_message_bytes=256 * 1024)
     assert isinstance(setup.producer.publish(document(250 * 1024)).payload, Inline)
     assert isinstance(setup.producer.publish(document(262 * 1024)).payload, Claim)
 
 
-# FIELD: newrelic/newrelic-java-agent#2292 (a tracer's attributes come after the size check, and need slots)
+# Regression test for newrelic/newrelic-java-agent#2292: a tracer adds its attributes after the size check.
 def test_three_of_the_ten_sqs_attributes_stay_unused(setup: Setup) -> None:
     setup.producer.publish(event(attributes={f"a{number}": "x" for number in range(USER_ATTRIBUTES_MAX)}))
     assert len(setup.messages()[0].message.attributes) == SQS_MAX_ATTRIBUTES - 3
 
 
-# FIELD: awslabs/amazon-sqs-java-extended-client-lib#172 (1 MiB is usable)
+# Regression test for awslabs/amazon-sqs-java-extended-client-lib#172.
 def test_a_message_of_one_mebibyte_is_sent() -> None:
     setup = Setup(inline_limit=SQS_MAX_MESSAGE_BYTES, reserve_bytes=0)
     fields: dict[str, Any] = {"message_id": "m"}
@@ -205,7 +205,7 @@ def test_a_message_of_one_mebibyte_is_sent() -> None:
     assert whole_size(setup) == 1_048_576
 
 
-# FIELD: Particular/docs.particular.net#7059
+# Regression test for Particular/docs.particular.net#7059.
 @pytest.mark.slow
 def test_reserve_bytes_leaves_space_for_a_tracers_attributes() -> None:
     setup = Setup(inline_limit=10**6, max_message_bytes=10_000, reserve_bytes=200)
@@ -273,7 +273,7 @@ def test_json_with_characters_that_sqs_rejects_is_still_sent_inline(setup: Setup
     ]
 
 
-# FIELD: timothymugayi/boto3-sqs-extended-client-lib#8
+# Regression test for timothymugayi/boto3-sqs-extended-client-lib#8.
 def test_publishing_twice_does_not_modify_the_event_its_attributes_or_its_file(setup: Setup) -> None:
     attributes, file = {"order": "1"}, io.BytesIO(PDF)
     made = event(file, attributes=attributes, message_id="m-1")
@@ -426,7 +426,7 @@ def test_a_fifo_event_without_a_group_is_rejected_before_anything_is_written() -
     assert setup.calls == []
 
 
-# FIELD: measured amazon-sqs-extended-client 1.0.1#fifo-dedup
+# Regression test for content-based deduplication, as seen in amazon-sqs-extended-client 1.0.1.
 def test_fifo_deduplicates_by_event_id_and_not_by_content() -> None:
     setup = Setup(FIFO)
     for message_id in ("m-1", "m-1", "m-2"):
@@ -495,7 +495,7 @@ def test_batch_results_are_in_input_order_including_failures(parallel: int) -> N
     assert len(setup.messages()) == len(published(results))
 
 
-# FIELD: awslabs/amazon-sqs-python-extended-client-lib#25
+# Regression test for awslabs/amazon-sqs-python-extended-client-lib#25.
 def test_an_oversized_batch_moves_its_largest_payload_to_s3() -> None:
     setup = Setup(inline_limit=1_048_576)
     sizes = [200_000, 50_000, 300_000, 200_000, 200_000, 100_000, 10, 10, 10, 10]

@@ -197,7 +197,7 @@ def test_stop_sends_pending_deletes_without_lingering(world: Fakes) -> None:
     assert not world.queued()
 
 
-# FIELD: co-go/sqs-extended-client-go#153
+# Regression test for co-go/sqs-extended-client-go#153.
 def test_partly_failed_delete_is_retried_for_the_failed_messages(world: Fakes) -> None:
     first, second = world.send(), world.send()
     (body,) = [one.message.body for one in world.queued() if one.sqs_message_id == first.sqs_message_id]
