@@ -5,12 +5,12 @@ from __future__ import annotations
 import sys
 
 from benchmarks.figure import BenchmarkError
-from claim_check.payloads.compression import _isal_zlib
+from claim_check.payloads.decompression import fast_zlib
 
 
 def choose_compressor(*, has_isal: bool) -> None:
     """Hide isal from this process, or check that it's usable. Call this before any payload is written or read."""
     if not has_isal:
         sys.modules["isal"] = None  # type: ignore[assignment]  # makes its import fail
-    elif _isal_zlib() is None:
+    elif fast_zlib() is None:
         raise BenchmarkError("isal is missing or too old. Fix: run make setup.")
