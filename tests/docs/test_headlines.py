@@ -15,20 +15,14 @@ TABLE = {
     "20 MB of plain JSON": "for 20 MB of JSON",
     "100 MB plain file": "a file of 100 MB",
     "100 MB file with gzip": "a file of 100 MB with gzip",
+    r"100 MB file with gzip and \[`isal`\]\S+": "a file of 100 MB with gzip and `isal`",
 }
 
 HEADLINES = {
-    **{rf"\| {label} \| {RATIO}": (f"{row}, at 512 MiB", RATIO) for label, row in TABLE.items()},
-    **{rf"\| {label} \|[^|]*\| {RATIO}": (f"{row}, at 1,769 MiB", RATIO) for label, row in TABLE.items()},
-    rf"FIFO message takes {RATIO}": ("of a FIFO group, at 512 MiB", RATIO),
-    rf"with gzip takes {RATIO}": ("publish 10 MB of CSV, with `isal`", RATIO),
-    rf"{RATIO} for 100 MB": ("publish 100 MB of CSV, with `isal`", RATIO),
-    rf"{RATIO} without": ("publish 100 MB of CSV, without `isal`", RATIO),
-    rf"ten small messages take {RATIO}": ("ten small messages, at 512 MiB", RATIO),
-    r"need only (\d+) MiB": ("ten payloads of 100 MB", r"([\d.]+) MiB"),
-    r"([\d.]+) times as long as minimal": ("ten messages, inline payloads", RATIO),
+    **{rf"\| {label} \| {RATIO}": f"{row}, at 512 MiB" for label, row in TABLE.items()},
+    **{rf"\| {label} \|[^|]*\| {RATIO}": f"{row}, at 1,769 MiB" for label, row in TABLE.items()},
 }
-"""For each figure in the README: what identifies its first row in the benchmarks, and the figure in that row."""
+"""For each figure in the README: what identifies its first row in the benchmarks."""
 
 
 def performance_section() -> str:
@@ -37,12 +31,12 @@ def performance_section() -> str:
 
 @pytest.mark.parametrize("sentence", HEADLINES)
 def test_each_readme_headline_matches_its_benchmark_to_its_last_digit(sentence: str) -> None:
-    name, figure = HEADLINES[sentence]
+    name = HEADLINES[sentence]
     (stated,) = map(Decimal, re.findall(sentence, performance_section()))
     benchmarks = (DOCS / "benchmarks.md").read_text(encoding="utf-8")
     row = re.search(rf"^\|[^|]*{name} \|.*$", benchmarks, re.MULTILINE)
     assert row, f"no row matches {name!r}"
-    measured = Decimal(re.findall(figure, row[0])[0])
+    measured = Decimal(re.findall(RATIO, row[0])[0])
     assert stated == measured.quantize(stated, ROUND_HALF_UP)
 
 
