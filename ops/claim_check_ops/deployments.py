@@ -16,6 +16,7 @@ from typing import Final, TypeAlias, TypeVar
 from claim_check.environment import Settings
 from claim_check.errors import InvalidSetting
 from claim_check.settings import (
+    PRODUCER_OUTPUT,
     ConsumerSettings,
     DeadLetterSettings,
     IngestSettings,
@@ -49,6 +50,11 @@ _SERVICE: Final = ConsumerSettings.variable("service")
 """The environment variable that holds a consumer's name as `claim-check status` prints it."""
 
 _CONSUMER_NAME: Final = ConsumerSettings.variable("consumer")
+
+_PUBLISHING_ONLY: Final = frozenset(
+    map(ProducerSettings.variable, ("inline", "inline_limit_bytes", "fair_queues", "before_send_seconds"))
+)
+"""The variables that a pipeline gives its producers, but not its consumer."""
 
 _MONITOR_HANDLERS: Final = ("claim_check.handlers.dead_letters", "claim_check.handlers.archive")
 """The current and former entry points of a `DlqMonitor`."""
@@ -205,29 +211,58 @@ def producer_settings(
     if function is None and queue_url is not None and bucket is not None:
         variables = dict(environment)
     else:
-        variables = _find_one(inventory, _PIPELINE, environment, function=function, name=name)
-        if function is not None or not _PIPELINE.is_named(name, environment):
-            variables = _with_before_send(inventory, variables)
+        members = _find(inventory, _PIPELINE, environment, function=function, name=name)
+        variables = _publishing_variables(inventory, members)
     defaults = ProducerSettings.to_environment(before_send_seconds=DEFAULT_BEFORE_SEND_SECONDS)
     options = ProducerSettings.to_environment(queue_url=queue_url, bucket=bucket, wire_format=wire_format)
     return ProducerSettings.from_environment(defaults | variables | options)
 
 
-def _with_before_send(inventory: Inventory, variables: dict[str, str]) -> dict[str, str]:
-    """Return a publisher's environment variables, adding the ``before_send`` setting if it's missing.
-
-    The setting is missing if ``variables`` were read from a consumer, because consumers don't have that setting. The
-    value is then taken from the stack's outputs, if they have one for the same queue.
-    """
-    before_send = ProducerSettings.variable("before_send_seconds")
-    queue_url = ProducerSettings.variable("queue_url")
-    stack, separator, _ = variables.get(_SERVICE, "").partition("/")
-    if before_send in variables or not separator:
+def _publishing_variables(inventory: Inventory, members: list[Deployment]) -> dict[str, str]:
+    """Return the variables of one of a pipeline's functions, and fill in any that it lacks from `producer_output`."""
+    chosen = _only(_PIPELINE, members)
+    variables = dict(chosen.variables)
+    if chosen.deployed_name is None or _has_producer_environment(chosen):
         return variables
-    for producer in inventory.producer_outputs(stack):
-        if producer.get(queue_url) == variables[queue_url] and before_send in producer:
-            return variables | {before_send: producer[before_send]}
-    return variables
+    consumer = next((member for member in members if member.is_consumer), chosen)
+    try:
+        return producer_output(inventory, consumer.variables.get(_SERVICE), variables[_PIPELINE.name]) | variables
+    except DeploymentNotFound as error:
+        inventory.report_left_out(
+            f"Warning: The pipeline's inline, inline_limit, fair_queues, and before_send may be ignored. {error}"
+        )
+        return variables
+
+
+def _has_producer_environment(function: Deployment) -> bool:
+    if function.is_consumer:  # `add_producer` leaves a consumer's service name unchanged
+        return function.variables.keys() >= _PUBLISHING_ONLY
+    return function.variables.get(_SERVICE, "").endswith("-producer")
+
+
+def producer_output(inventory: Inventory, service: str | None, queue_url: str) -> dict[str, str]:
+    """Return the variables for publishing to a consumer's queue, from the output that `Producer.from_stack` reads.
+
+    The result is empty for a consumer that wasn't deployed by the constructs.
+
+    Raises:
+        DeploymentNotFound: The stacks can't be read, or ``service`` includes a stack but there is no such output.
+    """
+    if service is None:
+        return {}
+    stack, has_stack, _ = service.partition("/")  # with claim-check:compatibility, the name has no stack
+    for searched in (stack, None) if has_stack else (None,):  # a template can be deployed under another name
+        outputs = [one for one in inventory.producer_outputs(searched) if one.get(_PIPELINE.name) == queue_url]
+        if outputs:
+            # An app can add outputs for its other producers. The pipeline's own output also names the consumer, and
+            # always has the default wire format.
+            own = max(outputs, key=lambda output: _CONSUMER_NAME in output)
+            return {name: value for name, value in own.items() if name != ProducerSettings.variable("wire_format")}
+    if has_stack:
+        raise DeploymentNotFound(
+            f"No stack has a {PRODUCER_OUTPUT} output for {service}. Fix: deploy the pipeline with that output"
+        )
+    return {}
 
 
 def consumer_settings(

@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from claim_check.aws.account import fix_for_lookup, is_not_found
-from claim_check.aws.failures import code_of
+from claim_check.aws.account import fix_for_lookup, fix_in_shell, is_not_found
+from claim_check.aws.failures import code_of, kind_of
 from claim_check.errors import InvalidSetting
 from claim_check.settings import PRODUCER_OUTPUT, WORKER_LOG_GROUP, WORKER_OUTPUT, WORKER_ROLE, ConsumerSettings
 from claim_check_ops import aws, terminal
@@ -27,6 +27,7 @@ CONSUMER_FIELDS: Final = ("consumer", "queue_url", "inbox_table")
 """The settings that every consumer has. Together, they identify it."""
 
 _FIX_OF_FUNCTION: Final = "check its name, the Region, and your credentials"
+_ALLOW_ALL_STACKS: Final = "allow cloudformation:DescribeStacks and cloudformation:ListStacks"
 _OWN_HANDLERS: Final = ("claim_check.",)
 
 
@@ -111,7 +112,7 @@ class Inventory:
 
     def __init__(self) -> None:
         self._named_functions: dict[str, Deployment] = {}
-        self._worker_outputs: dict[str | None, Sequence[Deployment]] = {}
+        self._descriptions: dict[str | None, Sequence[Mapping[str, Any]]] = {}
         self._resources: dict[str, Sequence[Mapping[str, Any]]] = {}
         self._reported: set[str] = set()
 
@@ -183,15 +184,18 @@ class Inventory:
             and (arn := resource.get("PhysicalResourceId"))
         ]
 
-    def producer_outputs(self, stack: str) -> list[dict[str, str]]:
-        """Return the producer variables of each pipeline in a stack, or an empty list if the stack can't be read."""
+    def producer_outputs(self, stack: str | None) -> list[dict[str, str]]:
+        """Return the producer variables in the outputs of one stack or all stacks. A nonexistent stack has none."""
         try:
-            descriptions = aws.listed(aws.client("cloudformation"), "describe_stacks", "Stacks", StackName=stack)
-        except (ClientError, BotoCoreError):
-            return []
+            descriptions = self._described(stack)
+        except (ClientError, BotoCoreError) as error:
+            if is_not_found(error):
+                return []
+            allow = "allow cloudformation:DescribeStacks" if stack else _ALLOW_ALL_STACKS
+            raise DeploymentNotFound(f"Stack outputs cannot be read: {_code_and_fix(error, allow)}") from error
         outputs = [output for description in descriptions for output in description.get("Outputs", ())]
         values = [output["OutputValue"] for output in outputs if PRODUCER_OUTPUT in output["OutputKey"]]
-        return list(filter(None, map(_variables_in, values)))
+        return [current_variables(variables) for variables in map(_variables_in, values) if variables]
 
     def report_left_out(self, explanation: str) -> None:
         """Print a warning that explains which deployments the command is leaving out, unless it's a repeat."""
@@ -222,19 +226,18 @@ class Inventory:
 
     def _possible_workers(self, stack: str | None) -> Sequence[Deployment]:
         """Return every worker in the stack outputs, even if a Lambda function consumes the worker's queue."""
-        if stack not in self._worker_outputs:
+        try:
+            descriptions = self._described(stack)
+        except (ClientError, BotoCoreError) as error:
+            allow = f"if you run workers, {_ALLOW_ALL_STACKS}"
+            raise WorkersUnknown(f"Workers cannot be listed: {_code_and_fix(error, allow)}") from error
+        return [worker for description in descriptions for worker in _workers_in(description) if worker.is_consumer]
+
+    def _described(self, stack: str | None) -> Sequence[Mapping[str, Any]]:
+        if stack not in self._descriptions:
             request = {} if stack is None else {"StackName": stack}
-            try:
-                descriptions = aws.listed(aws.client("cloudformation"), "describe_stacks", "Stacks", **request)
-            except (ClientError, BotoCoreError) as error:
-                raise WorkersUnknown(
-                    f"Workers cannot be listed: {code_of(error)}. "
-                    "Fix: if you run workers, allow cloudformation:DescribeStacks and cloudformation:ListStacks"
-                ) from error
-            self._worker_outputs[stack] = [
-                worker for description in descriptions for worker in _workers_in(description) if worker.is_consumer
-            ]
-        return self._worker_outputs[stack]
+            self._descriptions[stack] = aws.listed(aws.client("cloudformation"), "describe_stacks", "Stacks", **request)
+        return self._descriptions[stack]
 
     @contextmanager
     def _looking_up(self, subject: str, fix_if_missing: str) -> Iterator[None]:
@@ -270,6 +273,11 @@ def current_inventory() -> Inventory:
     Outside such a block, each call returns a new, empty cache.
     """
     return _current.get() or Inventory()
+
+
+def _code_and_fix(error: ClientError | BotoCoreError, fix_if_denied: str) -> str:
+    has_other_cause = fix_in_shell(error) or kind_of(error) == "transient"
+    return f"{code_of(error)}. Fix: {fix_for_lookup(error) if has_other_cause else fix_if_denied}"
 
 
 def _function(configuration: Mapping[str, Any]) -> Deployment:

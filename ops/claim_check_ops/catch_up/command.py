@@ -17,13 +17,14 @@ from claim_check.aws.sqs import SqsQueue
 from claim_check.consume.inbox import Inbox
 from claim_check.errors import ReadRefused
 from claim_check.runtime import Runtime
+from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check_ops import terminal
 from claim_check_ops.aws import get_queue
 from claim_check_ops.catch_up.findings import Findings
 from claim_check_ops.catch_up.missed_files import CatchUp, File
-from claim_check_ops.deployments import consumer_settings
+from claim_check_ops.deployments import consumer_settings, producer_output
 from claim_check_ops.former_retention import former_retention_of
-from claim_check_ops.inventory import current_inventory
+from claim_check_ops.inventory import DeploymentNotFound, current_inventory
 from claim_check_ops.options import Consumer, DryRun, Function, age_or_time, moment
 from claim_check_ops.signals import exit_on_sigterm
 from claim_check_ops.terminal import counted
@@ -99,6 +100,7 @@ def catch_up(
             loading_since=loading_since,
             queue_created_at=cache(partial(_created_at, settings.queue_url)),
             former_retention=cache(partial(former_retention_of, settings)),
+            has_fair_queues=cache(partial(_has_fair_queues, settings)),
         )
         for files in run.pages():
             for file in files:
@@ -114,6 +116,14 @@ def catch_up(
     terminal.show(document, *findings.sentences(settings, remembered_since, dry_run=dry_run), as_json=as_json)
     if findings.needs_attention:
         raise typer.Exit(terminal.FAILED)
+
+
+def _has_fair_queues(settings: ConsumerSettings) -> bool:
+    try:
+        variables = producer_output(current_inventory(), settings.service, settings.queue_url)
+    except DeploymentNotFound:  # permission to read the stack is optional
+        return False
+    return variables.get(ProducerSettings.variable("fair_queues")) == "true"
 
 
 def _created_at(queue_url: str) -> float:

@@ -161,6 +161,7 @@ class CatchUp:
         former_retention: A function that estimates how long the inbox kept rows before its retention was increased, in
             seconds. Rows from that period expire early, so a loaded file can have no row and look missed. Pass None to
             skip the check for such files. That check reads the inbox row of every file in the ``load_from`` location.
+        has_fair_queues: A function that returns whether to use each file's tenant as its message group.
     """
 
     settings: ConsumerSettings
@@ -174,6 +175,7 @@ class CatchUp:
     loading_since: float | None = None
     queue_created_at: Callable[[], float] = lambda: 0.0
     former_retention: Callable[[], float] | None = None
+    has_fair_queues: Callable[[], bool] = lambda: False
     _rows: dict[DropLocation, LocationRows] = field(default_factory=dict, init=False)
 
     def pages(self) -> Iterator[list[File]]:
@@ -279,7 +281,14 @@ class CatchUp:
         Raises:
             Unavailable: The queue rejected an event.
         """
-        messages = [OutgoingMessage(body=encode(file.notified), attributes={}) for file in files]
+        messages = [
+            OutgoingMessage(
+                body=encode(file.notified),
+                attributes={},
+                group_id=file.notified.tenant_id if self.has_fair_queues() else None,
+            )
+            for file in files
+        ]
         for start in range(0, len(messages), SQS_MAX_BATCH_ENTRIES):
             batch = messages[start : start + SQS_MAX_BATCH_ENTRIES]
             for result in send_all(self.queue, self.settings.queue_url, batch, retry=Retry(), runtime=self.runtime):

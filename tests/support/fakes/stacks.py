@@ -15,15 +15,21 @@ class FakeStacks:
 
     outputs: dict[str, dict[str, str]] = field(default_factory=dict)
     denied: bool = False
+    error: Exception | None = None
 
     def get_paginator(self, operation: str) -> Self:
         """Only ``describe_stacks``."""
         assert operation == "describe_stacks"
         return self
 
-    def paginate(self) -> Iterator[dict[str, Any]]:
+    def paginate(self, StackName: str | None = None) -> Iterator[dict[str, Any]]:  # noqa: N803 - boto3's name
+        if self.error:
+            raise self.error
         if self.denied:
             raise ClientError({"Error": {"Code": "AccessDenied"}}, "DescribeStacks")
-        for name, outputs in self.outputs.items():
-            listed = [{"OutputKey": key, "OutputValue": value} for key, value in outputs.items()]
+        if StackName and StackName not in self.outputs:
+            missing = {"Code": "ValidationError", "Message": f"Stack with id {StackName} does not exist"}
+            raise ClientError({"Error": missing}, "DescribeStacks")
+        for name in [StackName] if StackName else self.outputs:
+            listed = [{"OutputKey": key, "OutputValue": value} for key, value in self.outputs[name].items()]
             yield {"Stacks": [{"StackName": name, "Outputs": listed}]}

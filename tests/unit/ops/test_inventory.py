@@ -5,6 +5,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 import pytest
+from botocore.exceptions import ClientError, EndpointConnectionError
 from flask import Flask
 
 from claim_check_ops import aws, reconcile
@@ -108,6 +109,26 @@ def test_the_web_console_reads_a_function_configuration_once_per_request(command
     for count in (1, 2):
         assert app.test_client().get("/consumer?function=function").status_code == 200
         assert reads["get_function_configuration"] == count
+
+
+@pytest.mark.parametrize(
+    "error, fix",
+    [
+        (ClientError({"Error": {"Code": "AccessDenied"}}, "DescribeStacks"), "if you run workers, allow"),
+        (ClientError({"Error": {"Code": "Throttling"}}, "DescribeStacks"), "try again"),
+        (ClientError({"Error": {"Code": "ExpiredToken"}}, "DescribeStacks"), "sign in again"),
+        (EndpointConnectionError(endpoint_url="https://cloudformation"), "check your network"),
+    ],
+)
+def test_a_failed_search_for_workers_advises_by_its_cause_and_keeps_the_exit_code(command, monkeypatch, error, fix):
+    monkeypatch.setattr(command.inbox, "consumers", lambda **_: set(), raising=False)
+    usual_code, _, _ = command.run("status")
+    client = aws.client
+    stacks = FakeStacks(error=error)
+    monkeypatch.setattr(aws, "client", lambda service: stacks if service == "cloudformation" else client(service))
+    code, _, warning = command.run("status")
+    assert code == usual_code
+    assert f"Fix: {fix}" in warning
 
 
 @pytest.mark.usefixtures("command")

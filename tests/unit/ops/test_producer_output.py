@@ -1,0 +1,121 @@
+"""Which stack output the CLI takes a publisher's settings from, and what it says if it can't read one."""
+
+import json
+from itertools import permutations
+
+import pytest
+from botocore.exceptions import ClientError
+
+from claim_check.settings import ConsumerSettings, ProducerSettings
+from claim_check_ops import aws
+from claim_check_ops.deployments import producer_settings
+from claim_check_ops.inventory import Inventory
+from tests.support.fakes.aws_clients import FakeLambda
+from tests.support.fakes.stacks import FakeStacks
+
+variables = ProducerSettings.to_environment
+
+PLACE = {"bucket": "payloads", "queue_url": "https://sqs/0/orders"}
+STATE = ConsumerSettings.to_environment(consumer="orders", inbox_table="inbox")
+CONSUMER = variables(**PLACE, service="Shop/orders") | STATE
+PRODUCER = variables(
+    **PLACE,
+    service="Shop/orders-producer",
+    inline="never",
+    inline_limit_bytes=900,
+    fair_queues=True,
+    before_send_seconds=7,
+    wire_format="claim-check",
+)
+FOLLOWED = ("never", 900, True, 7, "claim-check")
+EXTENDED = variables(wire_format="extended-client")
+
+
+@pytest.fixture
+def functions():
+    return {"consumer": dict(CONSUMER)}
+
+
+@pytest.fixture(autouse=True)
+def stacks(monkeypatch, functions):
+    stacks = FakeStacks({"Shop": outputs(PRODUCER | STATE)})
+    monkeypatch.setattr(aws, "client", {"lambda": FakeLambda(functions), "cloudformation": stacks}.get)
+    return stacks
+
+
+def outputs(*documents):
+    return {f"ProducerEnvironment{number}": json.dumps(document) for number, document in enumerate(documents)}
+
+
+def looked_up(environment=None, **options):
+    found = producer_settings(Inventory(), environment or {}, **options)
+    return found.inline, found.inline_limit_bytes, found.fair_queues, found.before_send_seconds, found.wire_format
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"pipeline": "Shop/orders"}, {"function": "consumer"}, {"queue_url": PLACE["queue_url"]}], ids=str
+)
+def test_every_way_to_select_a_pipeline_follows_its_output(options, capsys):
+    assert looked_up(**options) == FOLLOWED
+    assert capsys.readouterr().err == ""
+
+
+def test_the_pipelines_own_output_is_chosen_in_any_order(stacks):
+    of_the_app = PRODUCER | EXTENDED | variables(inline="auto")
+    of_another_queue = PRODUCER | STATE | variables(queue_url="https://sqs/0/other", inline="auto")
+    for documents in permutations([PRODUCER | STATE, of_the_app, of_another_queue, "not variables"]):
+        stacks.outputs["Shop"] = outputs(*documents)
+        assert looked_up() == FOLLOWED
+
+
+def test_an_output_never_changes_the_wire_format(stacks):
+    stacks.outputs["Shop"] = outputs(PRODUCER | STATE | EXTENDED, PRODUCER | STATE)
+    assert looked_up() == FOLLOWED
+
+
+def test_a_template_that_is_deployed_under_another_name_is_found(stacks):
+    stacks.outputs = {"StackSet-1": stacks.outputs["Shop"]}
+    assert looked_up() == FOLLOWED
+
+
+def test_a_producer_with_only_the_required_variables_does_not_hide_the_pipelines_settings(functions):
+    functions["producer"] = variables(**PLACE, before_send_seconds=5)
+    assert looked_up(pipeline="Shop/orders") == ("never", 900, True, 5, "claim-check")
+
+
+@pytest.mark.parametrize("function", [{"producer": PRODUCER}, {"consumer": PRODUCER | CONSUMER}])
+def test_a_function_with_the_producer_environment_needs_no_lookup(functions, stacks, capsys, function):
+    functions.update(function)
+    stacks.denied = True
+    assert looked_up() == FOLLOWED
+    assert capsys.readouterr().err == ""
+
+
+def test_an_explicit_destination_takes_its_settings_from_the_environment():
+    assert (looked_up(CONSUMER)[0], looked_up(**PLACE)[0]) == ("auto", "auto")
+    assert looked_up(PRODUCER, **PLACE) == FOLLOWED
+
+
+@pytest.mark.parametrize(
+    "service, code, fix",
+    [
+        ("Shop/orders", "AccessDenied", "allow cloudformation:DescribeStacks"),
+        ("orders", "AccessDenied", "allow cloudformation:DescribeStacks and cloudformation:ListStacks"),
+        ("Shop/orders", "Throttling", "try again"),
+    ],
+)
+def test_a_failed_lookup_warns_and_uses_the_defaults(functions, stacks, capsys, *, service, code, fix):
+    functions["consumer"] |= variables(service=service)
+    stacks.error = ClientError({"Error": {"Code": code}}, "DescribeStacks")
+    assert looked_up() == looked_up(**PLACE)
+    (warning,) = capsys.readouterr().err.splitlines()
+    assert warning.startswith("Warning: The pipeline's inline")
+    assert warning.endswith(f"{code}. Fix: {fix}")
+
+
+@pytest.mark.parametrize("service, warns", [("Shop/orders", True), ("not-from-the-constructs", False)])
+def test_a_missing_output_is_reported_only_for_a_pipeline_that_has_a_stack(functions, stacks, capsys, service, warns):
+    functions["consumer"] |= variables(service=service)
+    stacks.outputs["Shop"] = {}
+    assert looked_up() == looked_up(**PLACE)
+    assert ("No stack has a ProducerEnvironment output" in capsys.readouterr().err) == warns
