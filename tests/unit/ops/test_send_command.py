@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 from pathlib import Path
@@ -13,6 +14,7 @@ from typer.testing import CliRunner
 from claim_check.errors import PublishError
 from claim_check.messages.envelope import decode
 from claim_check.settings import ProducerSettings
+from claim_check_ops import terminal
 from claim_check_ops.cli import app
 from tests.support.send_world import FIFO, STANDARD, SenderOnFakes
 
@@ -113,6 +115,34 @@ def test_an_interrupt_exits_with_130_and_lists_files_that_may_be_unsent(
     assert (found["published"], found["failed"]) == (1, 1)
     assert found["files"][1]["error"]["type"] == "Interrupted"
     assert found["files"][1]["messageId"] in result.stderr
+
+
+@pytest.mark.parametrize(
+    "batched_bytes, last_fails, unsent",
+    [(0, False, ["c", "d"]), (100, False, []), (100, True, ["d"])],
+    ids=["one by one", "one batch", "one batch with a failure"],
+)
+def test_a_closed_pipe_lists_exactly_the_unsent_files(
+    command, monkeypatch, tmp_path, *, batched_bytes, last_fails, unsent
+):
+    echo = terminal.echo
+
+    def echo_into_head(line, *, err=False):
+        if not err and not line.endswith(" a"):
+            raise BrokenPipeError(errno.EPIPE, "Broken pipe")
+        echo(line, err=err)
+
+    monkeypatch.setattr(terminal, "echo", echo_into_head)
+    monkeypatch.setattr("claim_check_ops.send.BATCHED_BYTES", batched_bytes)
+    monkeypatch.chdir(tmp_path)
+    for name in "abcd":
+        Path(name).write_bytes(b"content")
+    if last_fails:
+        command.world.faults.fail("put_if_absent", PublishError("AccessDenied"), skip=3)
+    result = command.run(*"abcd", *WHO)
+    assert [line.split()[1] for line in result.stderr.splitlines()[1:]] == unsent
+    assert (result.exit_code, bool(result.stderr)) == (1, bool(unsent))
+    assert len(command.world.queue.messages(STANDARD)) == 4 - len(unsent)
 
 
 @pytest.mark.parametrize(
