@@ -123,8 +123,8 @@ def add(
 ) -> None:
     """Add an endpoint, and print the secret that its requests are signed with.
 
-    An existing endpoint with the same ID is replaced. During a secret rotation, the new secret is printed first, then
-    the old one.
+    An existing endpoint with the same ID is replaced, so pass every --type that it should keep receiving. During a
+    secret rotation, the new secret is printed first, then the old one.
 
     Exits with 0 on success, 1 on an AWS error, and 2 on a usage error.
     """
@@ -134,6 +134,8 @@ def add(
         endpoint = Endpoint(key=tenant, endpoint_id=name, url=url, event_types=tuple(event_types or ()))
         secrets = signing_secrets(secret(shared().client("secretsmanager"), settings.secret), endpoint)
         endpoints.add(endpoint)
+    received = f"only these event types: {', '.join(event_types)}" if event_types else "all event types"
+    terminal.echo(f"Endpoint {name} now receives {received}", err=True)
     terminal.show({"id": name, "secrets": secrets}, f"id: {name}", f"secret: {' '.join(secrets)}", as_json=as_json)
 
 

@@ -25,7 +25,7 @@ from claim_check.aws.session import Clients
 from claim_check.object_keys import tenant_prefix
 from claim_check.outbox.items import outbox_item
 from claim_check.runtime import Runtime
-from claim_check.settings import OutboxSettings
+from claim_check.settings import DeadLetterSettings, OutboxSettings, WebhookSettings
 from claim_check_cdk import (
     ArchiveOptions,
     ClaimCheckPipeline,
@@ -39,11 +39,13 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.batch_calls import with_batch_calls
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 from claim_check_ops.terminal import iso
+from demo.deployment import is_empty
 from demo.waiting import wait_until
 from tests.incidents.conftest import CODE
 from tests.releases.surface import commands
 from tests.support.deployed import deploy, run_command
 from tests.support.documented_policies import DocumentedPolicies
+from tests.support.https_server import https_server
 from tests.support.shop import Shop, order
 
 pytestmark = [
@@ -90,7 +92,7 @@ def synthesize(folder):
     outbox = Outbox(stack, "outbox", destinations={"orders": orders}, **CODE)
     S3Ingest(stack, "files", apply_put="shop:ignore", apply_delete="shop:ignore", **CODE)
     ClaimCheckPipeline(stack, "scans")
-    WebhookDelivery(stack, "hooks")
+    WebhookDelivery(stack, "hooks", allow_private=True)
     monitor = DlqMonitor(
         stack,
         "archive",
@@ -216,6 +218,39 @@ def drop(shop, name, content):
     shop.settle()
 
 
+def archive_dead_letters(shop):
+    settings = replace(DeadLetterSettings.from_environment(shop.variables("archive")), archive_after_seconds=1)
+    job = wiring.dead_letter_job(settings, clients=Clients(shop.aws.session), runtime=Runtime())
+    wait_until(lambda: job.run(remaining_seconds=120) and is_empty(shop.aws, settings.dlq_url), what="the archive")
+
+
+def stage(shop, *events):
+    """Stage events that stay in the outbox, and return its table's name."""
+    shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("outboxRelay"), Enabled=False)
+    settings = OutboxSettings.from_environment(shop.variables("outboxRelay"))
+    outbox = wiring.outbox(settings, clients=Clients(shop.aws.session), runtime=Runtime())
+    with outbox.transaction() as tx:
+        for event in events:
+            outbox.stage(event, tx)
+    return settings.table
+
+
+@pytest.fixture
+def deliver_webhook(shop, tmp_path):
+    """Give a tenant the endpoint ``erp``, which rejects the event ``hooked``."""
+
+    def deliver(tenant):
+        assert run_command(shop.aws, "webhooks", "add", tenant, server.url("400"), "--id", "erp").returncode == 0
+        shop.publish(order("hooked", tenant=tenant), to="hooks")
+        wait_until(lambda: server.requests, what="the webhook")
+        shop.settle("hooks")
+
+    with https_server(tmp_path) as (server, certificate):
+        trusting = {"Variables": shop.variables("hooks") | {"SSL_CERT_FILE": str(certificate)}}
+        shop.aws.lambda_.update_function_configuration(FunctionName=shop.function("hooks"), Environment=trusting)
+        yield deliver
+
+
 def test_status_works_with_its_documented_policy(shop, page, operator):
     shop.publish(order("for-status", "cancelled"))
     shop.settle()
@@ -258,7 +293,21 @@ def test_dlq_commands_work_with_their_documented_policy(shop, page, operator):
     assert run(f"dlq redrive --id to-redrive --go {ORDERS}", codes=(1,))["outcomes"] == {"failed: Cancelled": 1}
     run(f"dlq replace {file} corrected.json --go {ORDERS}")
     run(f"dlq delete --id to-delete --note test --go {ORDERS}")
-    run(f"dlq stop {ORDERS}")
+    running = {"claim-check:redrive:other": f"operator sent=1 at={int(time.time())}"}
+    dlq_url = shop.variables("orders")["CLAIM_CHECK_DLQ_URL"]
+    shop.aws.sqs.tag_queue(QueueUrl=dlq_url, Tags=running)
+    assert len(run(f"dlq stop {ORDERS}")["stopping"]) == 1
+    shop.aws.sqs.untag_queue(QueueUrl=dlq_url, TagKeys=list(running))
+
+
+def test_an_archived_message_is_found_and_deleted_with_the_documented_policies(shop, page, operator):
+    shop.publish(order("archived", "cancelled"))
+    shop.settle()
+    archive_dead_letters(shop)
+    (found,) = operator(page.of_section("Find an event")).run("find --id archived")["events"]
+    run = operator(page.of_section(REDRIVE)).run
+    assert run(f"dlq show archived {ORDERS}")["messages"][0]["source"] == "archive"
+    assert run(f"dlq delete --id archived --note test --go {ORDERS}")["messages"] == [found["dlqMessageId"]]
 
 
 def test_inbox_commands_work_with_their_documented_policies(shop, page, operator):
@@ -285,21 +334,22 @@ def test_catch_up_works_with_its_documented_policy(shop, page, operator):
     changed = variables | {"CLAIM_CHECK_LOAD_FROM": variables["CLAIM_CHECK_LOAD_FROM"].replace('"upload"', '"name"')}
     shop.aws.s3.put_bucket_notification_configuration(Bucket=DROPS, NotificationConfiguration={})
     drop(shop, "before-the-notification.json", "fine")
-    found = operator(page.of_command(OTHER, "catch-up")).run("catch-up --prefix acme/before --go", **changed)
+    rights = page.of_command(OTHER, "catch-up")
+    found = operator(rights).run("catch-up --prefix acme/before --go", **changed)
     assert (found["missed"], found["expiring"]) == (1, 1)
+
+    drop(shop, "without-the-stack.json", "fine")
+    limited = operator(finds=rights)
+    done = limited.attempt("catch-up --prefix acme/without --go --json", **variables)
+    assert (done.returncode, json.loads(done.stdout)["missed"]) == (0, 1)
+    assert ["DescribeStacks" in denial for denial in limited.denied] == [True]
 
 
 def test_outbox_commands_work_with_their_documented_policies(shop, page, operator):
-    shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("outboxRelay"), Enabled=False)
-    settings = OutboxSettings.from_environment(shop.variables("outboxRelay"))
-    clients = Clients(shop.aws.session)
-    outbox = wiring.outbox(settings, clients=clients, runtime=Runtime())
-    with outbox.transaction() as tx:
-        for name in ("to-retry", "to-discard"):
-            outbox.stage(order(name, sensitive=True), tx)
-    for row in list(wiring.outbox_table(settings.table, clients).open_rows("PENDING", ["orders"])):
+    table = stage(shop, order("to-retry", sensitive=True), order("to-discard", sensitive=True))
+    for row in list(wiring.outbox_table(table, Clients(shop.aws.session)).open_rows("PENDING", ["orders"])):
         failed = to_dynamodb(outbox_item(replace(row, state="FAILED")))
-        shop.aws.dynamodb.put_item(TableName=settings.table, Item=failed)
+        shop.aws.dynamodb.put_item(TableName=table, Item=failed)
     rights = page.of_command(OTHER, "outbox list")
     first, second = (row["key"] for row in operator(rights).run("outbox list")["rows"])
     operator(rights).run(f"outbox discard {first}")
@@ -309,25 +359,35 @@ def test_outbox_commands_work_with_their_documented_policies(shop, page, operato
 def test_reconcile_works_with_its_documented_policy(shop, page, operator):
     shop.publish(order("to-reconcile", sensitive=True))
     bucket = shop.variables("orders")["CLAIM_CHECK_BUCKET"]
-    operator(page.of_command(OTHER, "reconcile")).run(f"reconcile --bucket {bucket}")
+    run = operator(page.of_command(OTHER, "reconcile")).run
+    wait_until(lambda: run(f"reconcile --bucket {bucket} --grace 0")["completed"], what="a completed payload")
 
 
 def test_ingest_commands_work_with_their_documented_policies(shop, page, operator):
     bucket = shop.variables("filesIngester")["CLAIM_CHECK_INGEST_BUCKET"]
     shop.aws.s3.put_object(Bucket=bucket, Key="a.txt", Body=b"a")
     shop.settle("filesIngester")
-    operator(page.of_command(OTHER, "ingest show")).run("ingest show a.txt")
-    operator(page.of_role("Ingest: IngestReconciler")).run("ingest reconcile")
+    assert "PRESENT" in operator(page.of_command(OTHER, "ingest show")).run("ingest show a.txt")
+    shop.aws.s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration={})
+    shop.aws.s3.put_object(Bucket=bucket, Key="missed.txt", Body=b"b")
+    run = operator(page.of_role("Ingest: IngestReconciler")).run
+    wait_until(lambda: run("ingest reconcile --grace 0 --queue")["queued"], what="the missed object")
 
 
-def test_webhooks_commands_work_with_their_documented_policies(page, operator):
+def test_webhooks_commands_work_with_their_documented_policies(page, operator, deliver_webhook):
     def run(command, arguments=""):
         return operator(page.of_command(OTHER, command)).run(f"{command} {arguments}")
 
-    run("webhooks add", "acme https://erp.example.com/events --id erp")
-    run("webhooks list")
-    run("webhooks show", "acme erp")
+    deliver_webhook("acme")
+    (endpoint,) = run("webhooks list")["endpoints"]
+    (delivery,) = run("webhooks show", "acme hooked")["deliveries"]
+    assert [entry["status"] for entry in delivery["history"]] == [400]
+    adder = operator(page.of_command(OTHER, "webhooks add"))
+    for options, types in {"": "all event types", "--type A --type B": "only these event types: A, B"}.items():
+        done = adder.attempt(f"webhooks add acme {endpoint['url']} --id erp {options}")
+        assert (done.returncode, done.stderr) == (0, f"Endpoint erp now receives {types}\n")
     run("webhooks remove", "acme erp")
+    assert run("webhooks list")["endpoints"] == []
 
 
 def test_send_works_with_its_documented_grants(shop, page, operator):
@@ -336,12 +396,19 @@ def test_send_works_with_its_documented_grants(shop, page, operator):
         page.grants["ClaimCheckPipeline.grant_publish"], page.grants["ClaimCheckPipeline.grant_read_state"]
     )
     sender.run("send order.json --tenant acme --type OrderPlaced --id sent --pipeline shop/orders --wait")
-    assert shop.applied()["sent"] == 1
+    sender.run("send order.json --tenant acme --type OrderPlaced --id in-s3 --pipeline shop/orders --wait --sensitive")
+    assert (shop.applied()["sent"], shop.applied()["in-s3"]) == (1, 1)
 
 
-def test_erase_works_with_its_documented_policy(shop, page, operator):
+def test_erase_works_with_its_documented_policy(shop, page, operator, deliver_webhook):
     (bucket,) = (name for key, name in shop.resources.items() if re.fullmatch("scansBucket[0-9A-F]{8}", key))
     shop.aws.s3.put_object(Bucket=bucket, Key=f"{tenant_prefix('gone')}payload", Body=b"of a worker")
+    shop.aws.s3.create_multipart_upload(Bucket=bucket, Key=f"{tenant_prefix('gone')}unfinished")
+    shop.publish(order("archived", "cancelled", tenant="gone"))
+    shop.settle()
+    archive_dead_letters(shop)
+    deliver_webhook("gone")
+    outbox = stage(shop, order("staged", tenant="gone"))
     shop.publish(order("done", tenant="gone", sensitive=True), order("dead", "cancelled", tenant="gone"))
     shop.settle()
 
@@ -352,7 +419,17 @@ def test_erase_works_with_its_documented_policy(shop, page, operator):
     assert "cloudformation:ListStacks" in json.loads(refused.stdout)["notDeleted"][0]
     blind.denied.clear()
 
-    assert operator(page.of_section(ERASE)).run("erase --tenant gone --go")["deleted"][f"payloads in {bucket}"] == 1
+    run = operator(page.of_section(ERASE)).run
+    assert run("erase --tenant gone --id hooked --go")["deleted"]["dead-lettered messages of hooks"] == 1
+    deleted = run("erase --tenant gone --go")["deleted"]
+    expected = {
+        f"payloads in {bucket}": 1,
+        f"unfinished uploads to {bucket}": 1,
+        f"outbox {outbox}": 1,
+        f"endpoints in {WebhookSettings.from_environment(shop.variables('hooks')).table}": 1,
+        "dead-lettered messages of orders, with archive": 2,
+    }
+    assert {store: deleted[store] for store in expected} == expected
 
 
 def test_every_command_is_tested_here_or_explicitly_exempt():
