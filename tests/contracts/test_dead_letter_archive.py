@@ -131,7 +131,7 @@ def test_the_archive_lists_all_messages_in_order_when_they_exceed_the_parallel_r
     for number in range(40):
         case.archive.put(message(f"{number}", sent=number))
     assert bodies(case) == [f"{number}" for number in range(40)]
-    assert case.archive.count(QUEUE) == 40
+    assert [case.archive.count(QUEUE, limit) for limit in (None, 0, 1, 41)] == [40, 0, 1, 40]
 
 
 def test_a_corrupt_message_is_reported_without_blocking_the_others(case: Case) -> None:

@@ -24,3 +24,5 @@ def test_the_quota_is_per_tenant_and_resets_every_hour(clients: Clients) -> None
     assert [take("t-1"), take("t-1"), take("t-1"), take("t-2")] == [True, True, False, True]
     clock.advance(HOUR_SECONDS)
     assert take("t-1")
+    take = hourly_quota(clients.dynamodb, table, 1, now=clock.now)
+    assert [take("t-3"), take("t-3")] == [True, False]

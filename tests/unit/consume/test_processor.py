@@ -27,7 +27,7 @@ from claim_check.errors import (
     RetryLater,
     Unavailable,
 )
-from claim_check.limits import LEASE_SLACK_SECONDS, SQS_MAX_MESSAGE_BYTES
+from claim_check.limits import LEASE_SLACK_SECONDS, MIB, SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.envelope import encode
 from claim_check.metrics import Metric
@@ -205,12 +205,18 @@ def test_a_message_is_dead_lettered_as_soon_as_its_last_attempt_fails(world: Fak
 
 
 def test_the_s3_connection_is_closed_when_the_handler_raises(world: Fakes) -> None:
+    streams = []  # so that garbage collection can't close the connection
+    closed_in_handler = []
+
     def handler(message: Message, _tx: Transaction) -> None:
-        message.open().read(3)
+        streams.append(message.open())
+        streams[0].read(3)
+        closed_in_handler.extend(body.closed for body in world.objects.bodies)
         raise RuntimeError
 
-    world.send()
-    world.deliver(world.consumer(handler))
+    sent = world.send(world.envelope(bytes(3 * MIB)))  # the first read would finish a small payload, and close it
+    assert world.deliver(world.consumer(handler)) == [sent.sqs_message_id]
+    assert closed_in_handler == [False]
     assert [body.closed for body in world.objects.bodies] == [True]
 
 
