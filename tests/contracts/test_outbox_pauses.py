@@ -139,3 +139,22 @@ def test_a_stream_skips_nothing_if_every_destination_was_down(monkeypatch, names
         traffic.plan(name, 200, start=-10)
     traffic.stream(until=TIMEOUT + 1)
     assert traffic.world.states().count("PENDING") == 100
+
+
+@pytest.mark.parametrize("relay", [Traffic.stream, Traffic.sweep])
+def test_a_busy_group_does_not_keep_skipped_rows_waiting_after_their_pause(monkeypatch, relay):
+    traffic = Traffic(OutboxWorld(fifo=True), monkeypatch, "down", "healthy")
+    traffic.fail("down", after=2, until=1)
+    traffic.call_seconds["healthy"] = 0.5
+    traffic.plan("down", 2, every=1)
+    traffic.plan("healthy", 60, start=1, every=0.4, groups=1)
+    relay(traffic, until=40)
+    assert traffic.sent["down"]["1"] < 8
+    assert list(traffic.sent["healthy"]) == [str(number) for number in range(60)]
+
+
+def test_a_dynamodb_sweep_tries_each_row_once_if_the_others_are_idle(streamed):
+    streamed.fail("down", after=10)
+    streamed.plan("down", 400, start=-10)
+    streamed.sweep_once()
+    assert len(streamed.calls["down"]) == 40

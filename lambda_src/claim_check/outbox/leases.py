@@ -190,6 +190,7 @@ class ItemLeases:
     def _due(self) -> Iterator[OutboxRow | None]:
         """Yield each row that is due, and None for each that must wait, until there is no time left to send them."""
         now = self.run.runtime.now()
+        due_by = min(now, self.run.began)
         for row in self._pending_rows():
             if row.state != "PENDING":
                 report_if_unknown(row, self.run.runtime.telemetry)
@@ -199,7 +200,7 @@ class ItemLeases:
             if not self.run.has_time():
                 return  # skipping rows that aren't due takes time too
             leased = row.owner is not None and row.lease_until > now
-            is_due = row.staged_at + self.run.min_age_seconds <= now and row.due_at <= now and not leased
+            is_due = row.staged_at + self.run.min_age_seconds <= now and row.due_at <= due_by and not leased
             yield row if is_due else None
 
     def _lease(self, row: OutboxRow) -> OutboxRow | None:

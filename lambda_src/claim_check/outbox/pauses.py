@@ -56,6 +56,10 @@ class Pauses:
             self.has_skipped = True
         return is_paused
 
+    def is_overdue(self) -> bool:
+        """Return whether rows were skipped for a pause that has since ended."""
+        return self.has_skipped and self._monotonic() >= self._ends_at
+
     def end(self) -> None:
         """End all pauses, because no other destination is waiting."""
         self._ends_at = -math.inf

@@ -140,6 +140,7 @@ class Relay:
         ends = monotonic() + remaining_seconds - MARGIN_SECONDS
         run = Run(
             owner=self.runtime.new_id(),
+            began=now(),
             until=until,
             # Check both this process's time limit and the wall clock, which other relays use to take over leases.
             has_time=lambda: not self.stopped and monotonic() < ends and now() + MARGIN_SECONDS < until,
@@ -153,21 +154,20 @@ class Relay:
             pauses=self._pauses,
         )
         self._unread = []  # after an error, the next run starts from the beginning
-        began = now()
-        # The next batches of a stream that is behind may hold other destinations' rows, so the sweep gets skipped rows.
-        is_behind = keys is not None and len(keys) >= _KEYS_WHEN_BEHIND
-        leases = self.store.leases(run)
+        passes = [self.store.leases(run)]
         with run.calls:
-            sent = self._drain(leases, run)
-            failed = set(leases.failed)
-            while run.pauses.has_skipped and run.has_time() and not is_behind:
+            sent = self._drain(passes[0], run)
+            while run.pauses.has_skipped and run.has_time() and not _is_behind(run):
                 run.pauses.end()
-                skipped = self.store.leases(replace(run, counts_pending=False))
-                sent += self._drain(skipped, run)
-                failed.update(skipped.failed)
+                passes.append(self.store.leases(replace(run, counts_pending=False)))
+                sent += self._drain(passes[-1], run)
         self._unread = run.unread
-        lag = max(0.0, began - leases.oldest)
-        return Relayed(sent=sent, failed=frozenset(failed), pending=leases.pending, lag_seconds=lag)
+        return Relayed(
+            sent=sent,
+            failed=frozenset(key for leases in passes for key in leases.failed),
+            pending=passes[0].pending,
+            lag_seconds=max(0.0, run.began - min(leases.oldest for leases in passes)),
+        )
 
     def _drain(self, leases: Leases, run: Run) -> int:
         """Make one pass over the due rows, skipping paused destinations, and return how many were sent."""
@@ -176,6 +176,8 @@ class Relay:
         try:
             while run.has_time() and (rows := leases.next()):
                 sent += self._round(rows, leases, run)
+                if run.pauses.is_overdue() and not _is_behind(run):
+                    break  # a busy group could keep this pass from ever ending
         except Unavailable:
             leases.release()
             raise
@@ -326,6 +328,11 @@ class Relay:
             state=row.state,
             **row.log_fields,
         )
+
+
+def _is_behind(run: Run) -> bool:
+    """Return whether other destinations' rows may be waiting in the stream, so skipped rows are left to the sweep."""
+    return run.keys is not None and len(run.keys) >= _KEYS_WHEN_BEHIND
 
 
 def _release_paused(calls: Sequence[_Call], leases: Leases, pauses: Pauses) -> list[_Call]:

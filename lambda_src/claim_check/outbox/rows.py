@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
@@ -244,6 +245,7 @@ class Run:
     """The parameters and state of one relay run.
 
     Attributes:
+        began: When the run began, in epoch seconds. A DynamoDB sweep leaves retries that are due later to the next run.
         until: When the run's leases expire, in epoch seconds.
         keys: The row keys that the table's DynamoDB stream reported, or None for all due rows.
         min_age_seconds: Rows younger than this are skipped if the table has a DynamoDB stream. The stream triggers
@@ -262,6 +264,7 @@ class Run:
     has_time: Callable[[], bool]
     settings: RelaySettings
     runtime: Runtime
+    began: float = math.inf
     keys: Sequence[str] | None = None
     min_age_seconds: float = 0.0
     counts_pending: bool = True

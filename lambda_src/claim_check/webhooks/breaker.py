@@ -80,12 +80,11 @@ class Breaker:
             return 0.0 if has_turn else self._at_least(1.0, now)
         if not endpoint.failures:  # wait as long as the previous request has been running
             return self._at_least(now + TIMEOUT_SECONDS - endpoint.open_until, now)
+        if not is_next and self._probes_early and _is_throttled(endpoint):
+            # Without jitter, a burst's deliveries keep coming back together, and the endpoint takes only a few of them.
+            return self._at_least(_doubled_pause(endpoint), now) * (0.75 + random / 2)
         if not is_next:
-            seconds = self._at_least(OPEN_SECONDS, now)
-            if self._probes_early and _is_throttled(endpoint):
-                # Otherwise, a burst's deliveries keep coming back together, and the endpoint takes only a few of them.
-                seconds *= 0.75 + random / 2
-            return seconds
+            return self._at_least(OPEN_SECONDS, now)
         if self._rank != endpoint.next_rank:
             self._table.reserve_turn(endpoint, self._rank)
         return max(1.0, endpoint.open_until - now)
@@ -113,8 +112,8 @@ class Breaker:
             return None
         if answer.status == HTTPStatus.TOO_MANY_REQUESTS and self._probes_early:
             # Concurrent deliveries read the same count. Any of them may be the fifth, and the count isn't of probes.
-            previous = endpoint.open_until - endpoint.answered_at if was_open else 0.0
-            return min(max(_THROTTLED_SECONDS, 2 * previous, answer.retry_after or 0.0), OPEN_SECONDS)
+            doubled = _doubled_pause(endpoint) if was_open else 0.0
+            return min(max(_THROTTLED_SECONDS, doubled, answer.retry_after or 0.0), OPEN_SECONDS)
         return OPEN_SECONDS if endpoint.failures + 1 >= FAILURES else None
 
     def _at_least(self, seconds: float, now: float) -> float:
@@ -135,6 +134,10 @@ def _needs_turn(endpoint: Endpoint, attempt: int) -> bool:
     if _may_hang(endpoint):
         return True
     return endpoint.failures >= FAILURES and (attempt > 1 or _is_throttled(endpoint))
+
+
+def _doubled_pause(endpoint: Endpoint) -> float:
+    return min(2 * (endpoint.open_until - endpoint.answered_at), OPEN_SECONDS)
 
 
 def _is_throttled(endpoint: Endpoint) -> bool:

@@ -96,3 +96,9 @@ def test_a_burst_drains_while_traffic_goes_on(deliveries, concurrent):
     run(deliveries, 1200, burst=100, per_second=0.4, concurrent=concurrent)
     assert len(deliveries.world.queued()) <= 5
     assert deliveries.world.dead_lettered() == []
+
+
+def test_brief_throttling_delays_a_burst_by_only_a_few_seconds(deliveries):
+    deliveries.answers = lambda _: THROTTLED if len(deliveries.requests) <= 10 else Answer("204", 204)
+    run(deliveries, 5, burst=30, concurrent=10)
+    assert (len(deliveries.requests), deliveries.world.queued()) == (40, [])
