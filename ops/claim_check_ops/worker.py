@@ -87,6 +87,9 @@ def worker(
     `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY`, and `NO_PROXY`, in uppercase or lowercase, or a path under `/var/task` or
     `/opt` that doesn't exist on this machine. The copied and skipped names are printed to standard error.
 
+    The worker won't start if its queue's maxReceiveCount or retention is too low for --retry-for. If it might crash
+    during an outage, allow three extra receives per minute.
+
     Exits with 0 after a signal, 1 if SQS rejects its requests or the process can't continue, and 2 if a setting is
     invalid.
     """

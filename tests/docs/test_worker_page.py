@@ -119,11 +119,14 @@ def test_the_handler_runs_in_a_worker(capsys, monkeypatch):
         f"{fargate_worker.MAX_GRACE_SECONDS} seconds, the maximum",
         f"minus {worker_size.IMAGE_GIB} GiB for the image",
         f"for {worker_scaling.IDLE_MINUTES} minutes",
-        f"backs off for up to {queue.RECEIVE_BACKOFF.cap:.0f} seconds",
     ],
 )
 def test_the_numbers_on_the_page_match_the_code(text: str) -> None:
     assert text in PAGE
+
+
+def test_the_backoff_in_the_workers_docstring_matches_the_code() -> None:
+    assert f"backs off for up to {queue.RECEIVE_BACKOFF.cap:.0f} seconds" in " ".join(worker.Worker.__doc__.split())
 
 
 def test_a_worker_stops_within_five_seconds_after_its_grace_period() -> None:

@@ -1,4 +1,17 @@
-"""Asks ECS not to stop this task during a long job. Use it in a task that handles one message at a time."""
+"""Asks ECS not to stop this task during a long job.
+
+Use it in a task that handles one message at a time. ECS protects the whole task, so overlapping jobs could hold up a
+deployment indefinitely.
+
+Don't raise `PROTECTED_MINUTES` for longer jobs. ``cdk deploy`` waits for protected tasks, and CloudFormation gives up
+and rolls back after about three hours.
+
+Protection covers only deployments and scaling in. Spot interruptions and Fargate's task retirement can still stop the
+task.
+
+ECS can reject the request, for example when more tasks are protected than the service's desired count. The job then
+continues unprotected, and logs "task protection was not changed".
+"""
 
 import json
 import logging

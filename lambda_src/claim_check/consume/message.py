@@ -45,6 +45,10 @@ class Message:
     You can read the payload in any way, as often as you need. Whatever you leave unread is read and verified before the
     commit, so a payload that doesn't match its checksum never results in committed writes.
 
+    A process that your handler forks can read the payload from start to end, over its own connection. If it needs to
+    seek, or the handler uses SQL, `download` the payload first and pass the path. Only the handler's own process can
+    use the transaction.
+
     Attributes:
         message_id: The ID that the producer gave the event. This is not the SQS message ID.
         event_type: The kind of event, such as ``OrderPlaced``.
@@ -183,6 +187,9 @@ class Message:
         Reading from start to end uses constant memory and no disk space. If the reader seeks, as ZIP, Excel, Parquet,
         and PDF libraries do, the payload is first copied to a temporary file.
 
+        If the connection to S3 breaks, the read resumes at the same byte of the same object version. If three new
+        requests in a row return nothing, or one of them fails, the read raises `Unavailable`.
+
         Returns:
             A new file object, positioned at the start of the payload.
 
@@ -196,7 +203,7 @@ class Message:
 
         Line endings aren't translated, which is what the `csv` module expects. Reading raises `InvalidPayload`, with
         the line number, if the bytes aren't valid in the encoding, or if the payload is a binary format such as gzip,
-        ZIP, or Excel.
+        ZIP, Excel, or Parquet. As in a browser, the charset ``ISO-8859-1`` is read as windows-1252.
 
         Args:
             encoding: The encoding to use if the payload has no byte order mark. Defaults to the content type's
@@ -235,6 +242,8 @@ class Message:
     def text(self, encoding: str | None = None, *, errors: str = "strict") -> str:
         """Read the whole payload as a string. Like `read`, this may wait for memory.
 
+        It treats charsets and binary formats as `open_text` does.
+
         Args:
             encoding: The encoding to use if the payload has no byte order mark. Defaults to the content type's
                 ``charset``, or UTF-8 if it has none.
@@ -251,6 +260,9 @@ class Message:
 
     def json(self, *, parse_float: Callable[[str], Any] | None = None) -> Any:
         """Parse the whole payload as JSON. Like `read`, this may wait for memory.
+
+        For faster parsing, add msgspec and call ``msgspec.json.decode(message.read())``, which skips the memory check
+        for JSON and raises its own errors.
 
         Args:
             parse_float: Converts each number that has a fraction or exponent, as in `json.loads`. Pass ``Decimal`` for
@@ -270,7 +282,7 @@ class Message:
 
         Args:
             model: A pydantic model, or any other type that pydantic can validate, such as a dataclass or
-                ``list[Order]``.
+                ``list[Order]``. ``Decimal`` fields keep all their digits.
 
         Returns:
             An instance of ``model``.
@@ -370,11 +382,13 @@ class Message:
         """Save the payload to a file, for a library or program that needs a path.
 
         The file has been verified by the time this returns. Delete it when you're done. If Lambda kills the process
-        first, the next process deletes it from ``/tmp``.
+        first, the next process deletes it from ``/tmp``, unless you modified it. To keep a download for later messages,
+        rename it once it's complete.
 
         On threads, the path belongs to this message until its attempt ends. Other messages in the process that download
         to it wait, and their handlers may be called again. To avoid that, download into a
-        ``tempfile.TemporaryDirectory``.
+        ``tempfile.TemporaryDirectory``. Nothing protects the path from your own code's writes and deletions, or from
+        another process.
 
         Args:
             path: Where to write the file. The directory must exist.

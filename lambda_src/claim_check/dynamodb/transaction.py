@@ -119,6 +119,14 @@ class Transaction(BaseTransaction, RacingTransaction):
     item can be written only once. To `put` the same item several times, call `get` before each `put`. Limits, values,
     and expressions are checked as you add each write. The write is copied at that point, so changing your objects
     afterward has no effect on it.
+
+    Mistakes that depend on the table or on what's stored in it surface only at the commit, such as a missing table, a
+    key of the wrong type, or an update that reads an attribute that doesn't exist. The attempt then fails with
+    `CommitFailed`, which names the table. An uncaught `TransactionLimit` is retried like any other exception.
+
+    When a condition fails with a retryable error, your handler is called again, in case it lost a race. If the same
+    condition fails again, so does the attempt. A condition that contains the current time is never the same twice, so
+    it can take 20 calls before the attempt fails with `CommitFailed`, which counts toward ``max_attempts``.
     """
 
     def __init__(self, deadline: Deadline, reader: ItemReader | None = None) -> None:
@@ -174,7 +182,16 @@ class Transaction(BaseTransaction, RacingTransaction):
 
         If another writer changes, creates, or deletes the item before you commit, your handler runs again. The commit
         compares every attribute that the item had, and checks that any missing attributes you looked up or wrote are
-        still missing. It doesn't detect other new attributes, but `put` preserves them.
+        still missing. It doesn't detect other new attributes, which `put` preserves and `delete` removes with the item.
+        Iterating over the item doesn't count as a lookup, and neither does using a copy such as ``dict(account)``. A
+        map is compared as a whole.
+
+        Reads are strongly consistent. Each item that you read but don't write adds a condition check to the commit,
+        which costs as much as writing it. If many messages change one item at the same time, `update` with ``ADD`` is
+        cheaper, because it needs no read.
+
+        Read an item before you write it, and in a load, read it inside ``apply``. For a query or any other kind of
+        read, use your own client, and add a condition that restates what you relied on.
 
         If you `get` an item, `put` it, and `get` it again, the second `get` returns the version that you put. You can
         then `put` the item again, and only that last version is written.
@@ -232,6 +249,7 @@ class Transaction(BaseTransaction, RacingTransaction):
             table: The table to write to.
             item: A dict, dataclass, or pydantic model that includes the key attributes. The float 19.99 is stored as
                 exactly 19.99, dates and times as ISO 8601 strings, a UUID as a string, and an Enum as its value.
+                NumPy values work too, and a model's fields are stored under their aliases.
                 DynamoDB ignores a time to live (TTL) that isn't a number, so pass ``int(moment.timestamp())`` for it.
             condition: A condition that must hold for the transaction to commit: an expression string, a comparison
                 built with boto3's ``Attr``, or a `Condition`.

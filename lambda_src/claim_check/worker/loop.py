@@ -88,7 +88,22 @@ _UNEXPECTED: Final = Outcome(Metric.RETRIED)
 
 @former(arguments=True)
 class Worker:
-    """Polls a queue and processes its messages concurrently, for consumers that run outside Lambda."""
+    """Polls a queue and processes its messages concurrently, for consumers that run outside Lambda.
+
+    An idle worker keeps one long poll open. When there's a backlog, it polls with up to eight requests at once. On a
+    standard queue with fast handlers, it also prefetches up to 90 messages, and returns any that have waited for two
+    seconds. After an AWS error, it backs off for up to 30 seconds before polling again.
+
+    While a handler runs, the worker keeps extending the message's visibility timeout. If it can't, the handler can no
+    longer read or commit, and SQS delivers the message again.
+
+    A duplicate of a running job returns to the queue, for up to 15 minutes at a time. With the default
+    ``max_receive_count``, it outlasts a job of six hours. If SQS dead-letters it during a longer job, that job isn't
+    affected.
+
+    A stopped worker's last poll can stay open at SQS and take one more message. That delays the message, and the rest
+    of its FIFO group, by up to 20 seconds. It uses one of the message's receives, but not an attempt.
+    """
 
     def __init__(
         self,
