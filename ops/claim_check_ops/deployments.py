@@ -219,25 +219,24 @@ def producer_settings(
 
 
 def _publishing_variables(inventory: Inventory, members: list[Deployment]) -> dict[str, str]:
-    """Return the variables of one of a pipeline's functions, and fill in any that it lacks from `producer_output`."""
+    """Return the variables of one of a pipeline's functions, with the publishing settings from `producer_output`.
+
+    A producer without a known consumer, such as one that was named or publishes to a topic, keeps its own settings.
+    """
     chosen = _only(_PIPELINE, members)
     variables = dict(chosen.variables)
-    if chosen.deployed_name is None or _has_producer_environment(chosen):
+    consumer = next((member for member in members if member.is_consumer), None)
+    if consumer is None or consumer.deployed_name is None:
         return variables
-    consumer = next((member for member in members if member.is_consumer), chosen)
     try:
-        return producer_output(inventory, consumer.variables.get(_SERVICE), variables[_PIPELINE.name]) | variables
+        output = producer_output(inventory, consumer.variables.get(_SERVICE), variables[_PIPELINE.name])
     except DeploymentNotFound as error:
-        inventory.report_left_out(
-            f"Warning: The pipeline's inline, inline_limit, fair_queues, and before_send may be ignored. {error}"
-        )
+        if not variables.keys() >= _PUBLISHING_ONLY:
+            inventory.report_left_out(
+                f"Warning: The pipeline's inline, inline_limit, fair_queues, and before_send may be ignored. {error}"
+            )
         return variables
-
-
-def _has_producer_environment(function: Deployment) -> bool:
-    if function.is_consumer:  # `add_producer` leaves a consumer's service name unchanged
-        return function.variables.keys() >= _PUBLISHING_ONLY
-    return function.variables.get(_SERVICE, "").endswith("-producer")
+    return output | variables | {name: value for name, value in output.items() if name in _PUBLISHING_ONLY}
 
 
 def producer_output(inventory: Inventory, service: str | None, queue_url: str) -> dict[str, str]:

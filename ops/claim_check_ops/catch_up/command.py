@@ -121,7 +121,8 @@ def catch_up(
 def _has_fair_queues(settings: ConsumerSettings) -> bool:
     try:
         variables = producer_output(current_inventory(), settings.service, settings.queue_url)
-    except DeploymentNotFound:  # permission to read the stack is optional
+    except DeploymentNotFound as error:  # permission to read the stack is optional
+        current_inventory().report_left_out(f"Warning: If the pipeline sets fair_queues, it's ignored. {error}")
         return False
     return variables.get(ProducerSettings.variable("fair_queues")) == "true"
 

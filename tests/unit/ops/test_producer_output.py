@@ -78,9 +78,25 @@ def test_a_template_that_is_deployed_under_another_name_is_found(stacks):
     assert looked_up() == FOLLOWED
 
 
-def test_a_producer_with_only_the_required_variables_does_not_hide_the_pipelines_settings(functions):
-    functions["producer"] = variables(**PLACE, before_send_seconds=5)
-    assert looked_up(pipeline="Shop/orders") == ("never", 900, True, 5, "claim-check")
+@pytest.mark.parametrize(
+    "producer",
+    [
+        variables(**PLACE, before_send_seconds=5),
+        variables(**PLACE, before_send_seconds=5, service="orders-producer"),
+        PRODUCER | variables(inline="auto", fair_queues=False),
+    ],
+)
+def test_a_producers_own_variables_apply_only_if_it_is_named(functions, producer):
+    functions["producer"] = producer
+    assert looked_up(pipeline="Shop/orders") == FOLLOWED
+    assert looked_up(function="producer")[0] == "auto"
+
+
+def test_a_function_that_publishes_to_a_topic_needs_no_output(functions, capsys):
+    topic = "arn:aws:sns:us-east-1:000000000000:orders"
+    functions["uploads"] = PRODUCER | variables(queue_url=topic, service="Shop/orders-uploads")
+    assert looked_up(queue_url=topic) == FOLLOWED
+    assert capsys.readouterr().err == ""
 
 
 @pytest.mark.parametrize("function", [{"producer": PRODUCER}, {"consumer": PRODUCER | CONSUMER}])
