@@ -1,4 +1,4 @@
-"""The page about ingesting S3 events: its worked example, its handlers and its app."""
+"""The pages about ingesting S3 events: their worked example, handlers, and app."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.ingest_world import IngestWorld
 from tests.support.pages import DOCS, template_of
 
 EXAMPLE: Final = DOCS / "examples" / "ingest"
-PAGE: Final = (DOCS / "guides" / "s3-events.md").read_text(encoding="utf-8")
+PAGE: Final = (DOCS / "reference" / "bucket-events.md").read_text(encoding="utf-8")
 KEY: Final = "incoming/a.csv"
 SEQUENCERS: Final = ("0055AED6DCD90281E3", "0055AED6DCD90281E5", "0055AED6DCD90281E7")
 WORDS: Final = {

@@ -73,12 +73,21 @@ class BaseTransaction(ABC):
         item. A batch that fails, is too large, or writes the same key twice is split and retried, so ``apply`` may see
         an item more than once.
 
+        Several loads in one handler share a position, so run them one after another, never nested or in parallel.
+
+        Before a load resumes, it checks the items against a digest of the committed ones. With ``rows()``, the digest
+        covers the file's cells, so you can change the model during a load as long as it accepts the same rows. You can
+        also change the `FileFormat`, as long as the committed rows keep their values and column names.
+
+        With PostgreSQL, a query before the load or in the iterator holds a second connection while the load runs. Fetch
+        its results in full, because a server-side cursor or ``stream()`` can't stay open.
+
         Args:
-            items: Plain values, dataclasses, or pydantic models. Every attempt must produce the same items in the same
-                order.
+            items: Strings, numbers, bytes, dates, UUIDs, enums, dataclasses, or pydantic models, or lists, tuples,
+                sets, and dicts of these. Every attempt must produce the same items in the same order.
             apply: Your function ``apply(batch, tx)``, which writes a list of items to the transaction it's given.
-            size: The maximum number of items in a batch. By default, batches are sized to fit in a transaction and take
-                about a second.
+            size: The maximum number of items in a batch. By default, batches start with one item and grow until they
+                fill a transaction or take about a second. It's safe to change this while loads are unfinished.
 
         Returns:
             The total number of items committed, including those from earlier attempts.
@@ -86,7 +95,8 @@ class BaseTransaction(ABC):
         Raises:
             InvalidSetting: The handler wrote or locked something before the load, or the items differ from an earlier
                 attempt's.
-            Exception: Whatever ``apply`` raises for a batch of one item. The attempt fails even if you catch it.
+            Exception: Whatever ``apply`` raises for a batch of one item. The attempt fails even if you catch it,
+                although you can raise an error of your own instead.
         """
         from claim_check.consume.loads.loads import Loads  # shortens the cold start of other handlers
 
