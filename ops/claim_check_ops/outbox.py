@@ -143,8 +143,12 @@ def relay(
 ) -> None:
     """Send committed messages until SIGTERM or SIGINT. If you run several relays, they share the work.
 
-    The settings come from the environment variables of the relay's Lambda function. Logs and metrics are printed as
-    JSON lines. Messages in PostgreSQL are sent immediately, and messages in DynamoDB within about a second.
+    The settings come from the same environment variables as in the relay's Lambda function. In a container, set those
+    from `outbox.stage_environment()`, and set CLAIM_CHECK_OUTBOX_TTL_SECONDS to the value of
+    `outbox.outbox_table.ttl_text`.
+
+    Logs and metrics are printed as JSON lines. Messages in PostgreSQL are sent immediately, and messages in DynamoDB
+    within about a second.
 
     Exits with 0 after a signal, 1 if the table rejects its requests, and 2 if a setting is invalid.
     """

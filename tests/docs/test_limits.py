@@ -41,6 +41,7 @@ CONSTANTS = {
     "Message with an inline payload": (limits.DEFAULT_INLINE_LIMIT_BYTES / KIB, limits.SQS_MAX_MESSAGE_BYTES / MIB),
     "Size above which uploads use parts": (
         limits.DEFAULT_MULTIPART_THRESHOLD_BYTES / MIB,
+        limits.S3_MIN_PART_BYTES / MIB,
         limits.S3_MAX_SINGLE_PUT_BYTES / GIB,
     ),
     "Events that `publish_batch` takes from a generator at a time": (windows.WINDOW_EVENTS, windows.WINDOW_BYTES / MIB),
@@ -87,6 +88,7 @@ CONSTANTS = {
         round(sum(limits.WEBHOOK_DELAYS) / 60),
         webhook_delivery._MAX_DELAYS / 3600,
     ),
+    "Deliveries that are waiting for a retry": (limits.SQS_MAX_IN_FLIGHT,),
     "Lifetime of a payload URL": (handler.LINK_SECONDS / 3600,),
     "Events queued by a reconciliation": (limits.INGEST_RECONCILE_RATE,),
     "Messages per invocation": (limits.SQS_MAX_BATCH_ENTRIES, consumer_checks._MAX_BATCH),

@@ -12,7 +12,7 @@ from claim_check.outbox.relay import OUTAGE_SECONDS
 from tests.support.examples import kinds, load
 from tests.support.harness import Fakes
 from tests.support.outbox_world import ORDERS, OutboxWorld
-from tests.support.pages import DOCS, EXAMPLES, section, template_of
+from tests.support.pages import EXAMPLES, section, template_of
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "outbox.md"
 
@@ -55,5 +55,5 @@ def test_the_example_handler_compares_a_payload_with_its_recorded_claim() -> Non
 
 
 def test_the_numbers_on_the_page_match_the_code() -> None:
-    assert f"up to {items._MOST_BEFORE:,} messages" in section(DOCS / "guides" / "outbox.md", "Details")
+    assert f"up to {items._MOST_BEFORE:,} unsent messages" in section(PAGE, "Delivery")
     assert f"after {OUTAGE_SECONDS} seconds" in PAGE.read_text()

@@ -76,6 +76,10 @@ class Outbox(Construct):
     If the queue keeps rejecting a row, or the row gets older than ``before_send``, the row is marked as failed and
     needs an operator's attention.
 
+    If you pass ``table`` to a deployed outbox, the relay, the sweep, and their permissions move to that table, and the
+    alarms stay as they are. CloudFormation retains the former table, unless you've changed its removal policy. Don't
+    store anything else in ``table``, because the relay takes each new item for an outbox row.
+
     Attributes:
         name: The name that identifies this outbox in metrics.
         service: The name used in logs, metrics, and traces: ``<stack name>/<name>``.
@@ -235,7 +239,8 @@ class Outbox(Construct):
             pipeline: The pipeline that receives the events.
             on_poison: What happens to a FIFO group when one of its rows can't be sent. ``block`` preserves the order by
                 stopping the group until an operator retries or discards the row. With ``continue``, the group goes on
-                without it. Other groups and standard queues never wait.
+                without it, and a row that you retry moves to the end of its group, even if it fails again. Other groups
+                and standard queues never wait.
             topic: A topic or event bus to publish to instead of the queue, so that every subscribed pipeline receives
                 the events. ``pipeline`` must be one of the subscribers.
 

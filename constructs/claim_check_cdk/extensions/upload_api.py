@@ -147,7 +147,8 @@ class UploadApi(Construct):
             handler_package: Pass the pipeline's ``handler_package`` to have the functions share one asset. By default,
                 the asset contains only the library.
             encryption_key: A customer managed KMS key for the access logs. CloudWatch Logs is granted permission to use
-                it, unless it's imported. By default, CloudWatch Logs uses its own keys.
+                it, unless it's imported. By default, CloudWatch Logs uses its own keys. With PostgreSQL, the API keeps
+                its quotas in a DynamoDB table of its own, which uses neither this key nor the pipeline's.
             alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
                 alarms notify no one.
             log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.

@@ -123,6 +123,20 @@ class WebhookDelivery(Construct):
     Each endpoint has its own retries and its own circuit breaker. Events that an endpoint never accepts go to the
     dead-letter queue. Register endpoints with ``claim-check webhooks add``.
 
+    The breaker opens after five failures in a row. New events still get one attempt, unless the endpoint responded with
+    429 or timed out, but their retries wait. To see whether the endpoint has recovered, the pipeline retries the event
+    with the fewest attempts. Time spent waiting counts toward the time limit of ``retry_delays``, although
+    ``Retry-After`` can delay an attempt beyond that limit. A failure in the pipeline itself uses no attempt, and
+    doesn't open the breaker.
+
+    If an endpoint is new, or has left a request unanswered for a second, it gets one event at a time until it responds
+    or the request ends. So an endpoint that hangs while it gets 8 events per second ties up about 8 function instances
+    for up to 10 seconds, and then just one. Interim responses, such as 103, are ignored.
+
+    An inline JSON object or array arrives as ``data``, whatever its declared type. Other content, such as CSV in a
+    CloudEvent, arrives as a download with the event's content type, or with ``application/octet-stream`` if that type
+    is malformed.
+
     Attributes:
         pipeline: The pipeline to publish your events to.
         endpoints: The table of registered endpoints. It also records the status code or error of failed delivery

@@ -103,6 +103,22 @@ class Outbox:
     ) -> Staged:
         """Store an event's payload and add the event to a transaction. It's published if the transaction commits.
 
+        Rolling back, even to a savepoint, removes the message, but its payload stays in S3 until it expires. A
+        PostgreSQL transaction is still usable after `AlreadyStaged`.
+
+        If a handler doesn't catch `AlreadyStaged`, the consumer calls it again to see what else it writes. Any other
+        write, including a new event, dead-letters the message and isn't committed. Always catch the error in a load,
+        which has to assume other writes on Aurora DSQL or after an early interruption. Also catch it if a handler
+        stages in a separate transaction, such as one from `transaction`.
+
+        With SQLAlchemy, call ``session.flush()`` first if the event needs a key that the database assigns. If the
+        session has several engines, pass ``session.connection(bind_arguments={"mapper": Order})``. In an asynchronous
+        Django view, call the function that stages the event through ``sync_to_async``.
+
+        Staging in a database other than the outbox's causes a ``RuntimeWarning``. To tell, each process may connect to
+        the outbox's URL once, and waits up to 1 second. You get no warning if that fails, on Aurora DSQL, or for a test
+        database such as ``test_shop``.
+
         Args:
             event: The event to publish. Give it a ``message_id`` or ``idempotency_key``; otherwise, staging it again
                 creates a second event.
@@ -120,7 +136,8 @@ class Outbox:
                 also writes its own data must catch it, or the message is dead-lettered. The error isn't raised when
                 ``claim-check inbox rerun`` repeats a completed event.
             Conflict: An event with the same ID but different content was already committed.
-            InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
+            InvalidEvent: The event is invalid, or ``tx`` is unsupported or has no open transaction. Nothing was
+                written.
             PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
             TransactionLimit: The outbox row doesn't fit in the transaction.
             Unavailable: The outbox table didn't respond. If you catch this error, you must stage the event again. A

@@ -1,4 +1,8 @@
-"""Finds the outbox rows that are ready to send, without reading the rows queued behind each FIFO group's first row."""
+"""Finds the outbox rows that are ready to send, without reading the rows queued behind each FIFO group's first row.
+
+Destinations take turns, each with its oldest rows first. Without the indexes that this search needs, or with more than
+`MAX_GROUPS` groups, the relay takes the oldest rows regardless of destination.
+"""
 
 from __future__ import annotations
 
