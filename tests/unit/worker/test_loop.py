@@ -976,7 +976,15 @@ def test_a_hung_handler_does_not_block_other_messages(*, fifo: bool) -> None:
     wait_for(lambda: len(started.worker._schedule._running) == 1, "only the hanging one runs")
     beat(world, started.worker, 101)
     sent = (hanging, behind, crashing)
-    wait_for(lambda: [world.effects(one) for one in sent] == [1, 1, 1], "all are processed")
+
+    def all_are_processed():
+        # Depending on which thread comes first, a message can return to the queue with a delay.
+        with world.queue._lock:
+            if not started.worker._schedule._groups and started.worker._updates.wait_until_idle(0):
+                world.clock.advance(0.01)
+        return [world.effects(one) for one in sent] == [1, 1, 1]
+
+    wait_for(all_are_processed, "all are processed")
     gate.open()
     wait_for(lambda: not world.queued(), "all are deleted")
     started.worker.stop()
