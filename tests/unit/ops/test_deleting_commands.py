@@ -177,6 +177,12 @@ def test_a_command_never_hides_data_that_a_failed_call_has_left(account, words, 
         assert done.returncode or not left, f"call {index}, {operation}: {done.stdout}{done.stderr}"
 
 
+def test_an_erased_event_still_matches_its_id(account):
+    for _ in range(2):
+        done = account.run("erase --tenant {tenant} --id 1 --id typo --go --json")
+        assert json.loads(done.stdout)["unmatchedIds"] == ["typo"]
+
+
 def test_deleting_again_by_id_removes_a_copy_that_an_outage_left_in_the_inbox(account):
     words = "dlq delete --consumer orders --tenant {tenant} --id 1 --go"
     account.aws.sqs.purge_queue(QueueUrl=account.dlq)

@@ -33,7 +33,7 @@ FILTERS = {
     "--older-than 0s": "old",
     "--since 1h": "plain tenant type reason error",
     "--since 0s": "plain tenant type reason error",
-    f"--since {iso(START + HOUR)}": "plain tenant type reason error",
+    f"--since {iso(START + 2 * HOUR)}": "plain tenant type reason error",
     "--source-queue former --tenant acme": "queue",
     "--tenant acme --type Placed --reason HandlerFailed --since 1h": "plain error",
 }

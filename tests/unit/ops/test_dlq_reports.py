@@ -1,0 +1,101 @@
+"""What ``dlq redrive``, ``dlq delete``, and ``erase`` say about the messages that they leave or can't vouch for."""
+
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from claim_check.settings import ForeignMessages
+from claim_check.testing.clock import START
+from claim_check_ops.erase.erasure import Erasure
+from claim_check_ops.erase.messages import erase_messages
+from claim_check_ops.erase.report import ErasureReport
+from claim_check_ops.former_retention import former_retention
+from claim_check_ops.inventory import NoDeployment
+from claim_check_ops.selection import Selection
+from tests.support.dlq_command import Command
+from tests.support.dlq_world import ARN, DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
+from tests.support.harness import TENANT, documents
+
+
+@pytest.fixture
+def world():
+    return DlqWorld()
+
+
+@pytest.fixture
+def command(world, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return Command(world, tmp_path, monkeypatch)
+
+
+@pytest.mark.parametrize("unseen, by_sqs_id, code", [(0, False, 0), (1, False, 1), (1, True, 0)])
+def test_delete_fails_if_even_one_unseen_message_could_match(world, command, *, unseen, by_sqs_id, code):
+    world.dead(2)
+    world.queue.messages(world.dlq_url)[0].visible_at = world.clock.now() + unseen * DAY
+    world.all_visible = lambda: True
+    option = f"--id={world.dead_ids()[1]}" if by_sqs_id else f"--tenant={TENANT}"
+    assert command.run("delete", option, "--go", "--json", code=code)["unseen"] == unseen
+
+
+@pytest.mark.parametrize("limit, is_exact", [(1, False), (4, True)])
+def test_the_count_of_a_partly_read_archive_is_a_minimum(world, command, monkeypatch, limit, is_exact):
+    monkeypatch.setattr("claim_check_ops.dlq.queue.COUNTED_AHEAD", 1)
+    world.dead(3)
+    world.archive_all()
+    assert command.run("list", f"--limit={limit}", "--json")["countedAll"] == is_exact
+
+
+def test_no_selection_matches_a_message_from_another_queue(world):
+    world.dead()
+    (message,) = world.dlq().sample().messages
+    assert Selection().matches(message, now=START)
+    assert not Selection().matches(replace(message, origin="other"), now=START)
+
+
+@pytest.mark.parametrize("handler, can_be_replaced", [(documents, False), (broken, True)])
+def test_the_advice_for_a_conflict_depends_on_the_first_event(world, command, handler, can_be_replaced):
+    for content in (b"first", b"second"):
+        world.send(world.envelope(content, identity="reused"))
+        world.settle(lambda: world.consumer(handler, max_attempts=1))
+    (step,) = command.run("redrive", "--reason", "Conflict", "--json", code=1)["plan"]
+    assert ("dlq replace" in step["text"], "reuses the ID" in step["text"]) == (can_be_replaced, True)
+
+
+def test_a_message_whose_row_may_have_expired_is_sent_only_by_name_and_with_a_warning(world, command):
+    world.retention_seconds = 200 * DAY
+    published_at = datetime.fromtimestamp(START - former_retention(SOURCE_SECONDS + DLQ_SECONDS), UTC)
+    world.moved_by_sqs(world.send(replace(world.envelope(b"{}", identity="a", inline=True), published_at=published_at)))
+    assert command.run("redrive", "--json")["messages"] == 1
+    world.clock.advance(1)
+    assert "A redrive holds it back" in command.run("show", "a")
+    assert "You named" not in command.run("redrive", "--go", code=1)
+    assert "Warning: You named a" in command.run("redrive", "--id", "a", "--go", "--no-canary")
+
+
+@pytest.mark.parametrize("is_gone", [False, True])
+def test_a_partial_load_stays_only_if_its_row_disappears_before_it_is_renewed(world, is_gone):
+    row, rows = world.row(*world.dead()), world.table.rows
+    rows[row.key] = row = replace(row, fingerprint=row.fingerprint + "@1/5", ttl=int(START) + DAY)
+    world.faults.on("replace", rows.clear if is_gone else lambda: rows.update({row.key: replace(row, owner="another")}))
+    report = world.redriver(canary_seconds=None, settle_seconds=0.0).run()
+    assert (len(report.moved), len(report.stayed)) == ((0, 1) if is_gone else (1, 0))
+
+
+@pytest.mark.parametrize(
+    "mentioned, queue, expected",
+    [(TENANT, "documents", ["is not a valid event"]), ("x", "documents", ["cannot be decoded"]), ("x", "search", [])],
+)
+def test_erase_reports_an_undecoded_message_of_its_consumer_once(world, mentioned, queue, expected):
+    world.foreign = ForeignMessages(decode="decoders:decode", allow_unverified=True)
+    world.put_dead(f"about {mentioned}")
+    world.queue.messages(world.dlq_url)[0].dead_letter_source = ARN + queue
+    report = ErasureReport(tenant_id=TENANT, dry_run=False)
+    assert sum(erase_messages([world.dlq()], Selection(tenants=[TENANT]), report, left_to_others=[])) == 0
+    assert all(words in line for words, line in zip(expected, report.not_deleted, strict=True))
+
+
+def test_erase_fails_in_an_account_without_consumers(monkeypatch):
+    monkeypatch.setattr("claim_check_ops.aws.location", lambda: "this account")
+    with pytest.raises(NoDeployment, match="this account"):
+        Erasure(ErasureReport(tenant_id=TENANT, dry_run=False), [], [], other_functions=None)
