@@ -314,3 +314,4 @@ def test_output_explains_why_a_breakpoint_fails(project):
     with followed(project.aws, shown.append):
         project.send("--timeout", "0s")
         wait_until(lambda: "RuntimeError: breakpoint() needs a terminal" in "".join(shown), what="the error")
+        wait_until(lambda: "RuntimeError at handler.py:2" in "".join(shown), what="the line")

@@ -98,7 +98,7 @@ def _fifo_backlog(work: Workload) -> Iterator[str]:
     if needed > MAX_CONCURRENCY:
         yield (
             "In a backlog, SQS fills a FIFO batch from one group, so each invocation handles one message at a time. "
-            f"Catching up takes {needed:,} concurrent invocations, and this figure replaces the pipeline concurrency "
+            f"Catching up takes {needed:,} concurrent invocations, which replaces the figures for max_concurrency "
             f"above. Fix: {concurrency_setting(needed)}."
         )
 

@@ -141,7 +141,7 @@ def test_a_closed_pipe_lists_exactly_the_unsent_files(
         command.world.faults.fail("put_if_absent", PublishError("AccessDenied"), skip=3)
     result = command.run(*"abcd", *WHO)
     assert [line.split()[1] for line in result.stderr.splitlines()[1:]] == unsent
-    assert (result.exit_code, bool(result.stderr)) == (1, bool(unsent))
+    assert (result.exit_code, "All files were sent" in result.stderr) == (1, not unsent)
     assert len(command.world.queue.messages(STANDARD)) == 4 - len(unsent)
 
 

@@ -20,6 +20,8 @@ def reject_breakpoint(*arguments, **options):
         "Fix: call the handler with claim_check.testing.run in a test, and run that with pytest."
     )
 
+# Without a source file, it doesn't count as the application's code, so the failure names the handler's line.
+reject_breakpoint.__code__ = reject_breakpoint.__code__.replace(co_filename="<emulator>")
 sys.breakpointhook = reject_breakpoint
 if __name__ == "__main__":
     invocations = os.fdopen(os.dup(0))
