@@ -1,4 +1,4 @@
-"""What every `DeadLetterArchive` does."""
+"""The contract that every `DeadLetterArchive` must meet."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ QUEUE = "documents-dlq"
 
 @dataclass
 class Case:
-    """An archive, and what a stranger may write into it."""
+    """The archive under test, and a way to write unrelated objects into it."""
 
     archive: DeadLetterArchive
     clients: Clients | None = None
@@ -46,7 +46,7 @@ def case(request: pytest.FixtureRequest) -> Case:
 
 
 def message(body: str = "{}", *, sent: float = 0.0, **fields: Any) -> ArchivedMessage:
-    """A message sent so many seconds after the start."""
+    """Build a message that was sent the given number of seconds after the start."""
     delivery = Delivery(
         sqs_message_id=fields.pop("sqs_message_id", None) or str(uuid.uuid4()),
         receipt_handle="handle",
@@ -59,7 +59,7 @@ def message(body: str = "{}", *, sent: float = 0.0, **fields: Any) -> ArchivedMe
 
 
 def bodies(case: Case, queue: str = QUEUE) -> list[str]:
-    """Bodies of the messages of a queue, in order."""
+    """Return the bodies of a queue's archived messages, in order."""
     return [each.delivery.body for each in case.archive.messages(queue)]
 
 

@@ -1,4 +1,4 @@
-"""The counter of an upload API's requests, on the emulator."""
+"""The upload API's request counter, on the emulator."""
 
 from __future__ import annotations
 

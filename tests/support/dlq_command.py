@@ -20,7 +20,7 @@ FAST = ("--rate", "1000", "--settle", "1s")
 
 
 class Command:
-    """The command, whose dead-letter queue is one on fakes."""
+    """Runs the CLI against an in-memory dead-letter queue."""
 
     def __init__(self, world: DlqWorld, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.world, self.folder = world, folder

@@ -37,10 +37,10 @@ DLQ_SECONDS = 14 * DAY
 
 
 class BusyClock(ManualClock):
-    """A clock whose sleeps let others work.
+    """A clock that runs other work during each sleep.
 
     Attributes:
-        meanwhile: What happens while somebody sleeps.
+        meanwhile: The work to run.
     """
 
     def __init__(self) -> None:
@@ -48,13 +48,13 @@ class BusyClock(ManualClock):
         self.meanwhile: Callable[[], object] = lambda: None
 
     def sleep(self, seconds: float) -> None:
-        """Let time pass, then let others work."""
+        """Advance the clock, and then run the other work."""
         super().sleep(seconds)
         self.meanwhile()
 
 
 class DescribedQueues(QueueTags):
-    """A client of SQS that describes the queues of a world."""
+    """An SQS client that describes the in-memory queues."""
 
     def __init__(self, world: Fakes) -> None:
         self.world = world
@@ -87,10 +87,10 @@ def broken(_message: Message, _tx: Transaction) -> None:
 
 
 class DlqWorld(Fakes):
-    """A world whose consumer works while the operator waits."""
+    """An in-memory pipeline whose consumer runs while the CLI waits."""
 
     def __init__(self, *, fifo: bool = False, **fields: Any) -> None:
-        """Make the services, and a clock whose sleeps let the consumer work."""
+        """Create the services, and a clock that runs the consumer during each sleep."""
         self.busy = BusyClock()
         super().__init__(fifo=fifo, clock=self.busy, **fields)
         self.described = DescribedQueues(self)
@@ -103,13 +103,13 @@ class DlqWorld(Fakes):
     # --- Making dead-lettered messages ------------------------------------------------------------------------------
 
     def die(self, *sent: Sent, handler: Handler = broken) -> None:
-        """Let all that was sent fail until it is dead-lettered."""
+        """Fail every queued message until it's dead-lettered."""
         self.settle(lambda: self.consumer(handler, max_attempts=1))
         dead_lettered = {identity for identity, _ in self.dead_lettered()}
         assert {one.sqs_message_id for one in sent} <= dead_lettered
 
     def dead(self, count: int = 1, *, groups: int = 1) -> list[Sent]:
-        """So many events whose handler failed, in the DLQ; on FIFO group by group in turn."""
+        """Fill the DLQ with events whose handler failed. On a FIFO queue, they alternate between the groups."""
         sent = [self.send(group=f"g-{number % groups}" if self.fifo else None) for number in range(count)]
         self.die(*sent)
         self.faults.clear()
@@ -137,7 +137,7 @@ class DlqWorld(Fakes):
         self.objects.delete(BUCKET, claim.key)
 
     def dead_ids(self) -> list[str]:
-        """Ids of what is in the DLQ, hidden messages too."""
+        """Return the IDs of the messages in the DLQ, including hidden ones."""
         return [one.sqs_message_id for one in self.queue.messages(self.dlq_url)]
 
     def all_visible(self) -> bool:
@@ -176,7 +176,7 @@ class DlqWorld(Fakes):
         return DeadLetterReader(self.queue, self.dlq_url, runtime=self.clock.runtime(), parallel=1)
 
     def archive_all(self) -> FakeArchive:
-        """Archive everything in the DLQ; nothing is deleted there."""
+        """Archive every message in the DLQ, without deleting any."""
         self.archive = FakeArchive(faults=self.faults)
         reader = self.reader()
         while deliveries := reader.take(100):
@@ -194,7 +194,7 @@ class DlqWorld(Fakes):
         on_progress: OnProgress = lambda *_: None,
         **options: Any,
     ) -> Redrive:
-        """A redrive in a new process."""
+        """Create a redriver, as a new process would."""
         dlq = self.dlq()
         return Redrive(
             dlq,
@@ -210,6 +210,6 @@ class DlqWorld(Fakes):
         return self.redriver(**redriver).run()
 
     def work_with(self, handler: Handler = documents, *, max_attempts: int = 5) -> None:
-        """From now on the consumer works whenever the operator waits."""
+        """From now on, run the consumer whenever the CLI waits."""
         consumer: Consumer = self.consumer(handler, max_attempts=max_attempts)
         self.busy.meanwhile = lambda: self.deliver(consumer)

@@ -1,4 +1,4 @@
-"""A client of CloudFormation that describes the outputs of stacks."""
+"""A fake CloudFormation client that describes stack outputs."""
 
 from __future__ import annotations
 
