@@ -113,8 +113,11 @@ def replace_(
     - Committed dates and numbers must keep their values. If a correction turns `01/02/2026` in an earlier row from
       February into January, the file is rejected.
     - If the handler runs several loads, the finished ones can't change at all.
-    - If the handler's items are just offsets or lookup keys, comparing them can't show whether the data has changed.
-      Such a load continues only with the exact file that it started with.
+    - Other items must contain the file's data: rows from `csv.reader`, dicts, dataclasses, pydantic models, named
+      tuples, pandas chunks, or groups and pairs that contain these. Lines work too, if the handler passes
+      `message.open()` or `message.open_text()` directly to `tx.load`.
+    - If the items are just offsets, keys, or other plain values, or tuples of them, the load continues only with the
+      file that it started with. Make the handler correct or skip the bad item, deploy, and pass the original file.
     - Only the items are compared. The `apply` callback of `tx.load` may also use other data, such as a document's
       header. If you change that data, only the remaining items get the new value.
 
