@@ -365,7 +365,7 @@ def _only_one(named: Sequence[DeadLetteredMessage], identity: str) -> DeadLetter
     if len({(message.inbox_key, message.delivery.body) for message in candidates}) > 1:
         choices = ", ".join(f"{message.id} (tenant {message.tenant_id}, {message.reason})" for message in candidates)
         raise InvalidSetting(f"{identity}: {len(candidates)} messages have this ID. Fix: name one of these: {choices}")
-    return max(candidates, key=lambda message: message.dead_lettered_at)
+    return max(candidates, key=lambda message: message.arrived_at)
 
 
 def _where_it_is_logged(context: typer.Context, dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Iterator[str]:
