@@ -405,7 +405,7 @@ class EndpointFailed(RetryLater):
 
 
 class EndpointPaused(RetryLater):
-    """A webhook endpoint has failed repeatedly, so deliveries to it are paused."""
+    """A webhook endpoint is slow or has failed repeatedly, so deliveries to it have to wait."""
 
     code = ErrorCode.ENDPOINT_PAUSED
     refunded = True

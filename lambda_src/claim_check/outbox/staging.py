@@ -107,13 +107,15 @@ class Outbox:
         PostgreSQL transaction is still usable after `AlreadyStaged`.
 
         If a handler doesn't catch `AlreadyStaged`, the consumer calls it again to see what else it writes. Any other
-        write, including a new event, dead-letters the message and isn't committed. Always catch the error in a load,
-        which has to assume other writes on Aurora DSQL or after an early interruption. Also catch it if a handler
-        stages in a separate transaction, such as one from `transaction`.
+        write, including a new event, dead-letters the message and isn't committed. Always catch the error in a load: on
+        Aurora DSQL, or after an early interruption, the library has to assume that there were other writes. A handler
+        that stages in a separate transaction, such as one from `transaction`, must also catch it, or the message is
+        dead-lettered. That transaction's writes were committed the first time.
 
-        With SQLAlchemy, call ``session.flush()`` first if the event needs a key that the database assigns. If the
-        session has several engines, pass ``session.connection(bind_arguments={"mapper": Order})``. In an asynchronous
-        Django view, call the function that stages the event through ``sync_to_async``.
+        With SQLAlchemy, if the event needs a key that the database assigns, call ``session.add(order)`` and
+        ``session.flush()`` before you create the event. If the session is bound to several engines, pass
+        ``session.connection(bind_arguments={"mapper": Order})`` instead of the session. In an asynchronous Django view,
+        call the function that stages the event through ``sync_to_async``.
 
         Staging in a database other than the outbox's causes a ``RuntimeWarning``. To tell, each process may connect to
         the outbox's URL once, and waits up to 1 second. You get no warning if that fails, on Aurora DSQL, or for a test
