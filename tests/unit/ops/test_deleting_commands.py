@@ -18,7 +18,7 @@ from claim_check.aws.webhooks import DynamoDbEndpoints
 from claim_check.consume.inbox.rows import is_deleted, is_erased
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.messages.delivery import from_api, queue_name
-from claim_check.object_keys import object_key
+from claim_check.object_keys import id_hash, object_key
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, OutboxSettings, WebhookSettings
 from claim_check.webhooks.endpoints import Endpoint
@@ -181,6 +181,7 @@ def test_an_erased_event_still_matches_its_id(account):
     for _ in range(2):
         done = account.run("erase --tenant {tenant} --id 1 --id typo --go --json")
         assert json.loads(done.stdout)["unmatchedIds"] == ["typo"]
+        assert id_hash("1") in json.loads(done.stdout)["eventHashes"]
 
 
 def test_deleting_again_by_id_removes_a_copy_that_an_outage_left_in_the_inbox(account):

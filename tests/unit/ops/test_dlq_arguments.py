@@ -7,6 +7,7 @@ import pytest
 
 from claim_check.errors import InvalidSetting
 from claim_check_ops.dlq.queue import Sample
+from claim_check_ops.dlq.redrive_commands import progress_bar
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import ARN, DAY, DlqWorld, broken
 
@@ -129,3 +130,13 @@ def test_a_read_that_reaches_its_limit_is_incomplete(world, limit, seen, complet
     progress = []
     sample = world.dlq().sample(limit, on_progress=lambda *counts: progress.append(counts))
     assert (sample.seen, sample.complete, sample.counted_all, progress) == (seen, complete, True, [(seen, 3)])
+
+
+def test_the_progress_bar_shows_its_total_on_standard_error(monkeypatch, capsys):
+    for name, value in {"TTY_COMPATIBLE": "1", "TTY_INTERACTIVE": "1", "TERM": "xterm", "COLUMNS": "100"}.items():
+        monkeypatch.setenv(name, value)
+    with progress_bar(7) as show:
+        show("sent", 1, 1000)
+        show("sent", 2, 1000)
+    output = capsys.readouterr()
+    assert (output.out, "3/7" in output.err, "2.0 kB" in output.err) == ("", True, True)

@@ -10,7 +10,7 @@ import pytest
 from claim_check.consume.inbox import ERASED, SKIPPED
 from claim_check.consume.inbox.rows import NEVER
 from claim_check.errors import InvalidSetting, Stale, Unavailable, UntrustedReference
-from claim_check.settings import IngestSettings
+from claim_check.settings import ForeignMessages, IngestSettings
 from claim_check.testing.clock import START
 from claim_check_ops.dlq.deletion import Deletion, only_in_inbox
 from claim_check_ops.dlq.ingests import NoRows
@@ -256,3 +256,28 @@ def test_a_notification_is_sent_only_if_it_is_about_the_ingests_bucket(world, ch
     dlq = replace(world.dlq(), ingest=ingest, inbox=NoRows(), objects=bucket)
     (step,) = RedrivePlanner(dlq, to="documents").plan(dlq.sample().messages)
     assert (step.action, step.message.reason, step.message.payload_bytes) == (action, reason, 3)
+
+
+def test_a_message_that_is_too_large_to_send_holds_back_its_group():
+    world = DlqWorld(fifo=True)
+    world.foreign = ForeignMessages(tenant_id="t-1", event_type="Legacy", allow_unverified=True)
+    world.queue.create(world.queue_url, max_message_bytes=1024, dlq=world.dlq_url)
+    ids = [world.put_dead("x" * size) for size in (1024, 1)]
+    report = world.redriver(to="documents.fifo", **NO_WAIT).run()
+    assert ([one.code for one in report.stayed], world.dead_ids()) == (["SendRefused", "GroupWaits"], ids)
+
+
+def test_a_message_whose_payload_is_lost_does_not_hold_back_its_group():
+    world = DlqWorld(fifo=True)
+    lost, later = world.dead(2)
+    world.lose_payload(lost)
+    assert ([one.code for one in world.redrive_with().stayed], world.effects(later)) == (["MissingPayload"], 1)
+
+
+def test_deleting_an_undecoded_conflict_leaves_a_completed_row(world, message, tmp_path):
+    world.table.rows[message.inbox_key] = row = replace(message.row, **COMPLETED)
+    changes = {"envelope": None, "row": row, "dead_lettered": replace(message.dead_lettered, error_code="Conflict")}
+    deletion = Deletion(world.dlq(), Selection(), "", now=START)
+    deletion.copies = tmp_path / "backup.jsonl"
+    world.dlq().sample(visit=lambda source, found: deletion.visit(source, [replace(one, **changes) for one in found]))
+    assert (world.dead_ids(), world.table.rows) == ([], {row.key: row})
