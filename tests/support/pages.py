@@ -83,7 +83,8 @@ def run_app(app: Path, output: Path, context: Mapping[str, object] | None = None
             return runpy.run_path(str(app), run_name="__main__")
         finally:
             for name, module in list(sys.modules.items()):  # those of other examples have the same names
-                if Path(getattr(module, "__file__", None) or "").is_relative_to(app.parent):
+                is_beside_app = Path(getattr(module, "__file__", None) or "").is_relative_to(app.parent)
+                if is_beside_app and not name.startswith("docs."):  # a test imported it, and may pickle its functions
                     del sys.modules[name]
 
 
