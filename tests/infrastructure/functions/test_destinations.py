@@ -1,4 +1,4 @@
-"""A queue or topic that's passed as a function's destination is told which class to wrap it in."""
+"""A plain queue or topic as a destination raises an error that names the class to wrap it in."""
 
 import pytest
 from aws_cdk import aws_sns as sns
