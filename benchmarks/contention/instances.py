@@ -67,6 +67,7 @@ class Instance:
 
         self.deaths = 0
         self._setting = setting
+        self._poller: threading.Thread | None = None
         self._folder = tempfile.TemporaryDirectory(prefix="claim-check-bench-", ignore_cleanup_errors=True)
         self._pipe, theirs = FORK.Pipe()
         if setting.is_worker:
@@ -93,7 +94,13 @@ class Instance:
         if self._setting.is_worker:
             self._pipe.send("start")
         else:
-            threading.Thread(target=self._poll, args=[queue], daemon=True).start()
+            self._poller = threading.Thread(target=self._poll, args=[queue], daemon=True)
+            self._poller.start()
+
+    def wait_for_last_invocation(self) -> None:
+        """Wait until ``deaths`` is final. Other instances may drain the queue while this one replaces its process."""
+        if self._poller:
+            self._poller.join(self._setting.timeout_seconds + START_SECONDS)
 
     def check_is_alive(self) -> None:
         if not self._process.is_alive():

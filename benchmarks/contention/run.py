@@ -154,6 +154,8 @@ def drain_here(workload: str, setting: str, messages: int, limit_seconds: float,
         left = queue.left
         for consumer in consumers:
             consumer.check_is_alive()
+            if not left:
+                consumer.wait_for_last_invocation()
     result = Result(
         seconds=seconds,
         messages=messages,
