@@ -289,7 +289,7 @@ $(TYPESCRIPT)/.installed: $(TYPESCRIPT_EXAMPLE)/package.json $(TYPESCRIPT_EXAMPL
 	@cd $(TYPESCRIPT) && npm ci --prefer-offline --ignore-scripts --loglevel=error
 	@touch $@
 
-# Only tests/interop/test_typescript.py needs it.
+# Only tests/interop needs it.
 $(TYPESCRIPT)/.compiled: $(wildcard $(TYPESCRIPT_EXAMPLE)/*.ts) $(TYPESCRIPT_EXAMPLE)/tsconfig.json $(TYPESCRIPT)/.installed
 	@cp $(filter-out %/.installed,$^) $(TYPESCRIPT)
 	@cd $(TYPESCRIPT) && node_modules/.bin/tsc --strict

@@ -15,7 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.browser import Browser, make, unpack
+from tests.support.browser import Browser, unpack
+from tests.support.make import make
 from tests.support.pages import DOCS, ROOT, blocks, pages
 
 SITE = ROOT / ".build" / "site"

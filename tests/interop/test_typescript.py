@@ -17,8 +17,8 @@ from claim_check.aws import wiring
 from claim_check.messages.envelope import decode
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
-from tests.support.browser import make
 from tests.support.fakes.telemetry import RecordedTelemetry
+from tests.support.make import make
 from tests.support.pages import DOCS, ROOT
 
 pytestmark = pytest.mark.integration

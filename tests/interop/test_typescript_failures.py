@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.browser import make
+from tests.support.make import make
 from tests.support.pages import ROOT
 
 pytestmark = [

@@ -17,6 +17,7 @@ from typing import Any, Self
 
 import pytest
 
+from tests.support.make import make
 from tests.support.pages import ROOT
 
 PACKED = ROOT / ".build" / "docs-tools" / "node_modules" / "@sparticuz" / "chromium" / "bin"
@@ -37,21 +38,14 @@ _FONTS = f"""<?xml version="1.0"?><!DOCTYPE fontconfig SYSTEM "fonts.dtd">
 """
 
 
-def make(target: str) -> None:
-    """Build a Makefile target, even if Make is running the tests."""
-    outside = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL", "MFLAGS"}}
-    made = subprocess.run(["make", target], cwd=ROOT, env=outside, capture_output=True, text=True, check=False)  # noqa: S607 - ours
-    assert made.returncode == 0, made.stdout + made.stderr
-
-
 @cache
 def unpack() -> Path:
-    """Return the browser's executable. Only one test process at a time installs and unpacks it."""
+    """Return the browser's executable. Only one test process at a time unpacks it."""
     if sys.platform != "linux":
         pytest.skip("this build of Chromium runs only on Linux")
-    with (ROOT / "Makefile").open() as lock:
+    make(".build/docs-tools/.installed")
+    with (PACKED / "chromium.br").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        make(".build/docs-tools/.installed")
         return _unpack()
 
 
