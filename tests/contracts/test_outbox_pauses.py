@@ -158,3 +158,21 @@ def test_a_dynamodb_sweep_tries_each_row_once_if_the_others_are_idle(streamed):
     streamed.plan("down", 400, start=-10)
     streamed.sweep_once()
     assert len(streamed.calls["down"]) == 40
+
+
+@pytest.mark.parametrize("trigger", ["stream", "sweep"])
+def test_a_busy_group_continues_after_the_pause_of_another_destination(monkeypatch, trigger):
+    """The run knows of the group only by its first row. Other relays leave the rest to the holder of the lease."""
+    world = OutboxWorld(fifo=True)
+    traffic = Traffic(world, monkeypatch, "down", "healthy")
+    traffic.fail("down", after=2, until=1)
+    traffic.plan("down", 1, start=-40)
+    traffic.sweep_once()
+    traffic.plan("down", 1, start=-30)
+    traffic.plan("healthy", 1, start=-30, groups=1)
+    traffic.plan("healthy", 40, start=2, every=0.1, groups=1)
+    traffic.call_seconds["healthy"] = 0.5
+    traffic.pass_time(0)
+    keys = [world.key("1", "down"), world.key("0", "healthy")] if trigger == "stream" else None
+    traffic.relay.run(keys, remaining_seconds=60, min_age_seconds=20)
+    assert list(traffic.sent["healthy"]) == [str(number) for number in range(41)]

@@ -43,7 +43,7 @@ class Traffic:
         writer = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=BEFORE_SEND_SECONDS, runtime=runtime)
         producers = {name: Producer(writer, world.queue, queue_url=url, runtime=runtime) for name, url in urls.items()}
         self._outbox = Outbox(producers, world.table, runtime=runtime)
-        self._relay = Relay(world.table, self, relay_settings(urls), runtime=runtime, parallel=parallel)
+        self.relay = Relay(world.table, self, relay_settings(urls), runtime=runtime, parallel=parallel)
         monkeypatch.setattr(ParallelCalls, "map", self._concurrently)
         monkeypatch.setattr(world.table, "wait", lambda _: False)
 
@@ -66,7 +66,7 @@ class Traffic:
 
     def sweep_once(self):
         self.pass_time(0)
-        return Sweep(self._relay).run(remaining_seconds=REMAINING_SECONDS, min_age_seconds=0)
+        return Sweep(self.relay).run(remaining_seconds=REMAINING_SECONDS, min_age_seconds=0)
 
     def sweep(self, *, until):
         while self.now < until:
@@ -75,7 +75,7 @@ class Traffic:
 
     def stream(self, *, until):
         while self.now < until:
-            if not self.world.deliver(self._relay):
+            if not self.world.deliver(self.relay):
                 self.pass_time(0.25)
 
     def longest_wait(self, destination):

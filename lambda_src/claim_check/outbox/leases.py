@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import chain
 from typing import Final, Protocol, TypeVar
 
 from claim_check.errors import Unavailable
@@ -97,7 +98,8 @@ class ItemLeases:
         self.run = run
         self.pending = 0
         self.oldest = math.inf
-        self._rows = self._due() if run.keys is None else iter(self._reported(run.keys))
+        found = self._due() if run.keys is None else self._reported(run.keys)
+        self._rows = chain(tuple(run.interrupted), found)
         self._groups: dict[str, GroupLease] = {}
         self._keys: dict[str, list[str]] = {}
         self._failed: set[str] = set()

@@ -63,8 +63,8 @@ class Relayed:
 
     Attributes:
         failed: The requested keys that must be retried because the table didn't respond.
-        pending: The number of rows that were waiting when the run began. It's too low if the run ended before it had
-            counted them all.
+        pending: The number of rows that were waiting when the run began. It's too low if the run, or a destination's
+            pause, ended before they were all counted.
     """
 
     sent: int
@@ -172,11 +172,13 @@ class Relay:
     def _drain(self, leases: Leases, run: Run) -> int:
         """Make one pass over the due rows, skipping paused destinations, and return how many were sent."""
         run.pauses.has_skipped = False
+        run.interrupted.clear()
         sent = 0
         try:
             while run.has_time() and (rows := leases.next()):
                 sent += self._round(rows, leases, run)
                 if run.pauses.is_overdue() and not _is_behind(run):
+                    run.interrupted.extend(row for row in rows if row.group_key)
                     break  # a busy group could keep this pass from ever ending
         except Unavailable:
             leases.release()

@@ -257,6 +257,8 @@ class Run:
             counts as its own group.
         unread: At most one read of a DynamoDB table's pending rows, which a sweep began but had no time to finish.
         pauses: The destinations whose rows shouldn't be leased for now.
+        interrupted: A row of each FIFO group that the previous pass left unfinished. DynamoDB wouldn't find these
+            groups again, because the rows that led to them have been sent.
     """
 
     owner: str
@@ -272,6 +274,7 @@ class Run:
     retried_groups: set[str] = field(default_factory=set)
     unread: list[Iterator[OutboxRow]] = field(default_factory=list)
     pauses: Pauses = field(default_factory=Pauses)
+    interrupted: list[OutboxRow] = field(default_factory=list)
 
     def leaves_group(self, row: OutboxRow) -> bool:
         """Return whether a row leaves its FIFO group after a send attempt, so that the next row can be sent."""
