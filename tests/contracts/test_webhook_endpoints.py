@@ -21,6 +21,7 @@ TWO = Endpoint(key=TENANT, endpoint_id="two", url="https://two")
 NOW = 1_800_000_000.25
 DOWN = Answer("503", 503)
 WORKS = Answer("204", 204)
+THROTTLED = Answer("429", 429)
 
 
 @pytest.fixture(scope="module")
@@ -43,7 +44,7 @@ def real(clients: Clients) -> DynamoDbEndpoints:
 def breaker(items, now, *, attempt=2, age=0.0):
     """Return the circuit breaker of `ONE`, as a delivery would see it now."""
     endpoint = items.find(TENANT, ONE.endpoint_id)
-    return Breaker(items, endpoint, delivery_id="d", attempt=attempt, published_at=now - age)
+    return Breaker(items, endpoint, delivery_id="d", attempt=attempt, published_at=now - age, probes_early=True)
 
 
 def test_the_circuit_breaker_opens_after_five_consecutive_failures(items) -> None:
@@ -122,6 +123,33 @@ def test_a_first_attempt_bypasses_an_open_circuit_breaker_without_keeping_it_ope
     assert breaker(items, due).pause(due) == 0
 
 
+@pytest.mark.parametrize(
+    "fifth, late, seconds",
+    [
+        (DOWN, THROTTLED, OPEN_SECONDS),
+        (Answer("429", 429, retry_after=20), THROTTLED, 20),
+        (THROTTLED, Answer("429", 429, retry_after=20), 20),
+        (THROTTLED, THROTTLED, 1),
+    ],
+)
+def test_a_late_response_can_extend_a_pause_but_not_shorten_it(items, fifth, late, seconds) -> None:
+    end_of_earlier_turn = NOW + 9
+    items.add(replace(ONE, failures=FAILURES - 1, last_answer="429", open_until=end_of_earlier_turn))
+    in_flight = breaker(items, NOW)
+    breaker(items, NOW).record(fifth, NOW)
+    in_flight.record(late, NOW)
+    row = items.find(TENANT, ONE.endpoint_id)
+    assert (row.open_until, row.failures) == (NOW + seconds, FAILURES + 1)
+
+
+def test_a_throttled_probe_replaces_its_turn_with_a_shorter_pause(items) -> None:
+    items.add(replace(ONE, failures=FAILURES, last_answer="429", answered_at=NOW - 1, open_until=NOW))
+    probe = breaker(items, NOW)
+    assert probe.pause(NOW) == 0
+    probe.record(THROTTLED, NOW)
+    assert items.find(TENANT, ONE.endpoint_id).open_until == NOW + 2
+
+
 def test_each_delivery_has_its_own_history(items) -> None:
     entries = [
         HistoryEntry(attempt=1, at=NOW, answer="503", status=503),
@@ -154,5 +182,6 @@ def test_endpoints_are_listed_and_removed(real: DynamoDbEndpoints) -> None:
     assert found is not None
     assert [real.remove("another", "failing") for _ in range(2)] == [True, False]
     real.record_failure(found, "503", now=1.0, open_until=None)
+    real.record_failure(found, "429", now=1.0, open_until=2.0)
     real.reserve_turn(found, "1")
     assert real.find("another", "failing") is None, "a late answer does not add it again"

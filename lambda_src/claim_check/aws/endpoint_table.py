@@ -12,7 +12,7 @@ from claim_check import tables
 from claim_check.aws.dynamodb import get_item, query, scan, to_dynamodb, update, write
 from claim_check.dynamodb.transaction import TableWrite
 from claim_check.tables import PARTITION_KEY, SORT_KEY, TTL
-from claim_check.webhooks.endpoints import Endpoint, HistoryEntry
+from claim_check.webhooks.endpoints import FAILURES, Endpoint, HistoryEntry
 from claim_check.webhooks.https import TIMEOUT
 
 if TYPE_CHECKING:
@@ -96,10 +96,17 @@ class DynamoDbEndpoints:
     def record_failure(self, endpoint: Endpoint, answer: str, *, now: float, open_until: float | None) -> None:
         change = "SET lastAnswer = :answer, answeredAt = :now"
         values = {":answer": answer, ":now": now, ":one": 1}
-        if open_until is not None:
-            change += ", openUntil = :until"
-            values[":until"] = open_until
-        self._update(endpoint, f"{change} ADD failures :one", values)
+        if open_until is None:
+            self._update(endpoint, f"{change} ADD failures :one", values)
+            return
+        change += ", openUntil = :until ADD failures :one"
+        values[":until"] = open_until
+        if endpoint.failures >= FAILURES:
+            self._update(endpoint, change, values)
+            return
+        shortens_no_pause = "failures < :open OR openUntil <= :until"
+        if not self._update(endpoint, change, values | {":open": FAILURES}, condition=shortens_no_pause):
+            self.record_failure(endpoint, answer, now=now, open_until=None)
 
     def record_success(self, endpoint: Endpoint, answer: str, *, now: float) -> None:
         change = "SET lastAnswer = :answer, answeredAt = :now, failures = :none REMOVE nextRank"

@@ -129,7 +129,8 @@ class EndpointTable(Protocol):
     def record_failure(self, endpoint: Endpoint, answer: str, *, now: float, open_until: float | None) -> None:
         """Add one to the endpoint's count of consecutive failures.
 
-        If ``open_until`` is given, keep the endpoint's circuit breaker open until that time, in epoch seconds.
+        If ``open_until`` is given, keep the endpoint's circuit breaker open until that time, in epoch seconds. If the
+        breaker has opened since ``endpoint`` was read, its pause is never shortened.
         """
 
     def record_success(self, endpoint: Endpoint, answer: str, *, now: float) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from claim_check.webhooks.endpoints import Endpoint, HistoryEntry
+from claim_check.webhooks.endpoints import FAILURES, Endpoint, HistoryEntry
 from claim_check.webhooks.https import TIMEOUT
 from tests.support.harness import TENANT
 
@@ -45,6 +45,8 @@ class InMemoryEndpoints:
 
     def record_failure(self, endpoint: Endpoint, answer: str, *, now: float, open_until: float | None) -> None:
         row = self.rows[endpoint.endpoint_id]
+        if endpoint.failures < FAILURES <= row.failures:
+            open_until = max(open_until or 0, row.open_until)
         self._change(
             endpoint,
             last_answer=answer,
