@@ -51,6 +51,8 @@ _SERVICE: Final = ConsumerSettings.variable("service")
 
 _CONSUMER_NAME: Final = ConsumerSettings.variable("consumer")
 
+_INLINE: Final = ProducerSettings.variable("inline")
+
 _PUBLISHING_ONLY: Final = frozenset(
     map(ProducerSettings.variable, ("inline", "inline_limit_bytes", "fair_queues", "before_send_seconds"))
 )
@@ -212,30 +214,35 @@ def producer_settings(
         variables = dict(environment)
     else:
         members = _find(inventory, _PIPELINE, environment, function=function, name=name)
-        variables = _publishing_variables(inventory, members)
+        variables = _publishing_variables(inventory, members, is_named=function is not None)
     defaults = ProducerSettings.to_environment(before_send_seconds=DEFAULT_BEFORE_SEND_SECONDS)
     options = ProducerSettings.to_environment(queue_url=queue_url, bucket=bucket, wire_format=wire_format)
     return ProducerSettings.from_environment(defaults | variables | options)
 
 
-def _publishing_variables(inventory: Inventory, members: list[Deployment]) -> dict[str, str]:
+def _publishing_variables(inventory: Inventory, members: list[Deployment], *, is_named: bool) -> dict[str, str]:
     """Return the variables of one of a pipeline's functions, with the publishing settings from `producer_output`.
 
     A producer without a known consumer, such as one that was named or publishes to a topic, keeps its own settings.
     """
     chosen = _only(_PIPELINE, members)
     variables = dict(chosen.variables)
-    consumer = next((member for member in members if member.is_consumer), None)
-    if consumer is None or consumer.deployed_name is None:
+    if chosen.deployed_name is None:
         return variables
+    consumers = [member for member in members if member.is_consumer]
     try:
-        output = producer_output(inventory, consumer.variables.get(_SERVICE), variables[_PIPELINE.name])
+        if not consumers and not is_named:
+            consumers = [worker for worker in inventory.workers() if worker.queue_url == chosen.queue_url]
+        service = consumers[0].variables.get(_SERVICE) if consumers else None
+        output = producer_output(inventory, service, variables[_PIPELINE.name])
     except DeploymentNotFound as error:
         if not variables.keys() >= _PUBLISHING_ONLY:
             inventory.report_left_out(
                 f"Warning: The pipeline's inline, inline_limit, fair_queues, and before_send may be ignored. {error}"
             )
         return variables
+    if variables.get(_INLINE) == "never":  # keep payloads out of messages if either source asks for it
+        output.pop(_INLINE, None)
     return output | variables | {name: value for name, value in output.items() if name in _PUBLISHING_ONLY}
 
 

@@ -6,7 +6,7 @@ from itertools import permutations
 import pytest
 from botocore.exceptions import ClientError
 
-from claim_check.settings import ConsumerSettings, ProducerSettings
+from claim_check.settings import WORKER_OUTPUT, ConsumerSettings, ProducerSettings
 from claim_check_ops import aws
 from claim_check_ops.deployments import producer_settings
 from claim_check_ops.inventory import Inventory
@@ -90,6 +90,29 @@ def test_a_producers_own_variables_apply_only_if_it_is_named(functions, producer
     functions["producer"] = producer
     assert looked_up(pipeline="Shop/orders") == FOLLOWED
     assert looked_up(function="producer")[0] == "auto"
+
+
+@pytest.mark.parametrize("options", [{}, {"pipeline": "Shop/orders"}, {"queue_url": PLACE["queue_url"]}], ids=str)
+def test_a_workers_pipeline_is_followed_despite_a_producer_with_other_variables(functions, stacks, options):
+    stacks.outputs["Shop"][WORKER_OUTPUT] = json.dumps(functions.pop("consumer"))
+    functions["producer"] = variables(**PLACE, before_send_seconds=5)
+    assert looked_up(**options) == FOLLOWED
+    assert looked_up(function="producer")[0] == looked_up(functions["producer"])[0] == "auto"
+
+
+@pytest.mark.parametrize("producer, warns", [(variables(**PLACE), True), (PRODUCER, False)])
+def test_unknown_workers_are_reported_only_if_the_producer_lacks_settings(functions, stacks, capsys, producer, warns):
+    del functions["consumer"]
+    functions["producer"] = producer
+    stacks.denied = True
+    assert looked_up() == looked_up(producer)
+    assert ("may be ignored" in capsys.readouterr().err) == warns
+
+
+def test_an_output_never_inlines_what_a_producer_keeps_out_of_messages(functions, stacks):
+    functions["producer"] = PRODUCER
+    stacks.outputs["Shop"] = outputs(PRODUCER | STATE | variables(inline="auto"))
+    assert looked_up(pipeline="Shop/orders") == FOLLOWED
 
 
 def test_a_function_that_publishes_to_a_topic_needs_no_output(functions, capsys):
