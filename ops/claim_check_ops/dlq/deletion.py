@@ -29,14 +29,6 @@ from claim_check_ops.events.lookup import MAX_ROWS
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import operator, printable
 
-LEFT_IN_INBOX: Final = (
-    "Warning: The inbox could not be updated, so it keeps a copy of what you deleted until its rows expire. "
-    "To remove a copy sooner, run `claim-check erase` with --id. To prevent this, get InboxTable.grant_rerun."
-)
-_NOT_MARKED: Final = (
-    "Warning: The inbox could not be updated, so the events that you deleted keep their state until their rows expire. "
-    "To prevent this, get InboxTable.grant_rerun."
-)
 _GIVEN_UP: Final = ("DEAD_LETTERING", "DEAD_LETTERED")
 _NO_WRITE_ACCESS: Final = ("AccessDenied", "InsufficientPrivilege", "ReadOnlySqlTransaction")
 """DynamoDB's and PostgreSQL's codes for a denied write. The stores raise the same class of error as in an outage."""
@@ -83,22 +75,26 @@ class Deletion:
         self.copies = Path(f"deleted-{queue_name(dlq.url)}-{secrets.token_hex(4)}.jsonl")
         self.refused: set[str] = set()
         self.inbox_failure: str | None = None
-        self._is_denied = False
+        self._denial: str | None = None
         self._left_copies = False
         self._rows_as_found: dict[str, InboxRow] = {}
 
     @property
     def warning(self) -> str | None:
         """What to tell the operator if the inbox couldn't be updated."""
-        if self.inbox_failure:
-            return (
-                f"Warning: The inbox could not be updated ({self.inbox_failure}), so it may keep the state and a copy "
-                "of what you deleted until its rows expire. To remove a copy sooner, run `claim-check dlq delete` with "
-                "its event ID as --id."
-            )
-        if self._is_denied:
-            return LEFT_IN_INBOX if self._left_copies else _NOT_MARKED
-        return None
+        cause = self.inbox_failure or self._denial
+        if cause is None:
+            return None
+        left = "a copy" if self._left_copies else "the state"
+        text = (
+            f"The inbox could not be updated ({cause}), so it keeps {left} of what you deleted until its rows expire."
+        )
+        if self._left_copies:
+            command = "dlq delete" if self.inbox_failure else "erase"
+            text += f" To remove a copy sooner, run `claim-check {command}` with its event ID as --id."
+        if self._denial:
+            text += " To prevent this, get InboxTable.grant_rerun, or a PostgreSQL connection that can write."
+        return f"Warning: {text}"
 
     def as_found(self, message: DeadLetteredMessage) -> DeadLetteredMessage:
         """Return a message with its inbox row as it was before this run marked the row as deleted.
@@ -138,9 +134,9 @@ class Deletion:
                     self._note_inbox_error(error, [message])
 
     def _note_inbox_error(self, error: ClaimCheckError, messages: Sequence[DeadLetteredMessage]) -> None:
-        if any(code in str(error) for code in _NO_WRITE_ACCESS):
-            self._is_denied = True
-            self._left_copies |= any(message.row and message.row.message for message in messages)
+        self._left_copies |= any(message.row and message.row.message for message in messages)
+        if denial := next((code for code in _NO_WRITE_ACCESS if code in str(error)), None):
+            self._denial = denial
         else:
             self.inbox_failure = str(error)
 

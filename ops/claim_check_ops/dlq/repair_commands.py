@@ -196,6 +196,9 @@ def delete(
     expire. If you have write access to the inbox, each message's row records the text of --note and expires after a
     day. The row of a partial load, or of a file uploaded to a load_from location, keeps its original expiry time.
 
+    The command reads until the queue has no more messages, so it also deletes matching ones that arrive after the
+    preview or while it runs. If messages keep failing, fix the cause first, or name the ones to delete with --id.
+
     --older-than and --since count back from the start of the command. SQS doesn't record when it moves a message to a
     standard dead-letter queue, so such a message is dated by its last attempt. It's dated by when it was sent if the
     inbox has no attempt for it, or if its event has since been completed, rerun, replaced, or received in another

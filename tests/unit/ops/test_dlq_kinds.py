@@ -283,19 +283,15 @@ def test_marking_a_row_does_not_make_its_message_look_older_or_newer(world, comm
     assert world.dead_ids() == []
 
 
+@pytest.mark.parametrize("make, left", [(DlqWorld.dead, "a copy"), (fail_and_move, "the state")])
 @pytest.mark.parametrize(
-    "make, error, code, warning",
-    [
-        (DlqWorld.dead, "AccessDeniedException", 0, "keeps a copy"),
-        (fail_and_move, "AccessDeniedException", 0, "keep their state"),
-        (DlqWorld.dead, "ThrottlingException", 1, "(ThrottlingException)"),
-        (fail_and_move, "ThrottlingException", 1, "(ThrottlingException)"),
-    ],
+    "error, code", [("ThrottlingException", 1), ("AccessDeniedException", 0), ("ReadOnlySqlTransaction", 0)]
 )
-def test_delete_fails_if_it_cannot_mark_a_row_unless_it_has_no_write_access(
-    world, command, *, make, error, code, warning
-):
+def test_delete_fails_if_it_cannot_mark_a_row_unless_it_has_no_write_access(world, command, *, make, left, error, code):
     make(world)
     world.faults.fail("replace", Unavailable(error))
-    assert warning in command.run("delete", *EVERYTHING, "--go", code=code)
+    output = command.run("delete", *EVERYTHING, "--go", code=code)
+    assert error.removesuffix("Exception") in output
+    assert f"keeps {left}" in output
+    assert ("To remove a copy" in output) == (left == "a copy")
     assert world.dead_ids() == []
