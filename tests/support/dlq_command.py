@@ -25,6 +25,7 @@ class Command:
     def __init__(self, world: DlqWorld, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.world, self.folder = world, folder
         self.archive_buckets: list[str | None] = []
+        self.stderr = ""
         monkeypatch.setattr(DeadLetterQueue, "of", self._dlq)
 
     def _dlq(self, _settings: ConsumerSettings, *, url: str | None, archive_bucket: str | None) -> DeadLetterQueue:
@@ -44,6 +45,7 @@ class Command:
             "CLAIM_CHECK_HANDLER": "h:h",
         }
         result = CliRunner().invoke(app, ["dlq", *arguments], env={**absent, **told})
+        self.stderr = result.stderr
         assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
         assert result.exit_code == code, result.output
         assert self.world.all_visible()

@@ -177,6 +177,11 @@ def test_a_command_never_hides_data_that_a_failed_call_has_left(account, words, 
         assert done.returncode or not left, f"call {index}, {operation}: {done.stdout}{done.stderr}"
 
 
+def test_erase_states_the_cost_of_a_scan_only_for_a_whole_tenant(account):
+    assert "Scanning 4 DynamoDB tables (read request units:" in account.run("erase --tenant {tenant}").stderr
+    assert "Scanning" not in account.run("erase --tenant {tenant} --id 1").stderr
+
+
 def test_an_erased_event_still_matches_its_id(account):
     for _ in range(2):
         done = account.run("erase --tenant {tenant} --id 1 --id typo --go --json")

@@ -75,7 +75,7 @@ def test_delete_counts_only_what_it_deleted(world, command):
 def test_an_interrupted_delete_names_its_backup(world, command, call, has_backup):
     world.faults.fail(call, KeyboardInterrupt())
     output = command.run("delete", "--since=1d", "--go", code=130)
-    assert ("Interrupted" in output, ".jsonl" in output) == (True, has_backup)
+    assert ("Interrupted" in output, ".jsonl" in command.stderr) == (True, has_backup)
 
 
 def test_a_stopped_redrive_says_how_to_continue_and_calls_no_id_wrong(command):

@@ -62,6 +62,13 @@ def test_redriving_a_notification_of_several_files_loads_each_file_once(world):
     assert [key for key, _ in world.loaded()] == ["acme/first", "globex/second.csv"]
 
 
+def test_a_rejected_file_outside_every_location_does_not_fail_an_erasure(world):
+    world.receive(notification(world.drop("elsewhere/a")))
+    report = ErasureReport(tenant_id="acme", dry_run=False)
+    assert sum(erase_messages([world.dlq()], Selection(tenants=["acme"]), report, left_to_others=[])) == 0
+    assert (len(world.dead_ids()), report.not_deleted) == (1, [])
+
+
 @pytest.mark.parametrize("count", [10, 11])
 def test_list_reveals_at_most_ten_file_names_for_each_group(world, count):
     for number in range(count):
