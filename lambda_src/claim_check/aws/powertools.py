@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import os
 import threading
 
 from aws_lambda_powertools import Logger
 from aws_lambda_powertools.metrics import EphemeralMetrics, MetricUnit
+from aws_lambda_powertools.metrics.functions import is_metrics_disabled
 
 from claim_check import telemetry as rules
 from claim_check._former import former, load, selects_0_1
@@ -69,14 +71,16 @@ class PowertoolsTelemetry:
             self._emit(*load("metrics").as_emitted_formerly(self._service, values))
 
     def _emit(self, service: str, values: dict[str, float]) -> None:
-        if not values:
+        if not values or is_metrics_disabled():
             return
         metrics = EphemeralMetrics(namespace=METRIC_NAMESPACE, service=service)
         for name, value in values.items():
             metrics.add_metric(name=name, unit=MetricUnit(rules.unit_of(name)), value=value)
+        # Powertools' flush_metrics writes the newline separately, so another process's or thread's output could end up
+        # on the same line, which CloudWatch can't parse.
+        line = json.dumps(metrics.serialize_metric_set(), separators=(",", ":")) + "\n"
         with output_lock.get():
-            metrics.flush_metrics()
-            print(end="", flush=True)  # noqa: T201 - flushes stdout, which is buffered in a pipe
+            print(line, end="", flush=True)  # noqa: T201 - CloudWatch reads metrics from standard output
 
 
 def _logger_of(service: str) -> Logger:

@@ -26,7 +26,7 @@ GATHER_SECONDS: Final = 5.0
 """The longest that metrics are buffered outside Lambda. A killed process loses at most this many seconds of them."""
 
 output_lock: Final = PerProcess(threading.RLock)
-"""A lock held while writing logs or metrics. `print` writes the newline separately, so two lines could be merged."""
+"""A lock held while writing logs or metrics, because `sys.stdout` is neither thread-safe nor fork-safe."""
 
 _of_this_batch: Final[ContextVar[tuple[int, set[GatheredMetrics]]]] = ContextVar("gathered_metrics")
 """The current batch's process ID, and the metrics to emit when it ends. A forked child must emit its own metrics."""

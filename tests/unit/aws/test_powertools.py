@@ -221,3 +221,38 @@ def test_output_from_concurrent_threads_is_not_interleaved(monkeypatch: pytest.M
         list(pool.map(work, range(40)))
     assert not any(together)
     assert [json.loads(line) for line in output.getvalue().splitlines()]
+
+
+def test_a_line_of_metrics_stays_whole_when_other_code_writes_to_the_same_output(monkeypatch):
+    """Other processes and the application's own threads don't take the library's lock."""
+    other_line = "GET /health 200\n"
+
+    class SharedOutput(io.StringIO):
+        def write(self, text, /):
+            return super().write(text + other_line)
+
+    output = SharedOutput()
+    monkeypatch.setattr(sys, "stdout", output)
+    telemetry, _ = make()
+    telemetry.count(Metric.PUBLISH_FAILED)
+    telemetry.flush()
+
+    (line,) = (line for line in output.getvalue().splitlines(keepends=True) if line != other_line)
+    assert json.loads(line)[Metric.PUBLISH_FAILED] == [1.0]
+
+
+@pytest.mark.parametrize(
+    "variables, lines",
+    [
+        ({"POWERTOOLS_METRICS_DISABLED": "true"}, 0),
+        ({"POWERTOOLS_DEV": "true"}, 0),
+        ({"POWERTOOLS_DEV": "true", "POWERTOOLS_METRICS_DISABLED": "false"}, 1),
+    ],
+)
+def test_powertools_variables_decide_whether_metrics_are_emitted(monkeypatch, capsys, variables, lines):
+    telemetry, _ = make()
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    telemetry.count(Metric.PROCESSED)
+    telemetry.flush()
+    assert len(emitted(capsys.readouterr().out)) == lines
