@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from multiprocessing.connection import wait
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 import typer
 
@@ -21,8 +21,6 @@ from claim_check_ops.signals import stopped_by_signals
 from claim_check_ops.terminal import FAILED, exit_codes
 
 if TYPE_CHECKING:
-    from io import TextIOWrapper
-
     from claim_check.worker.loop import Worker
 
 _ALIVE_SECONDS: Final = 60
@@ -105,9 +103,6 @@ def in_processes(
 
         keep_running.close()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)  # terminate immediately until there is a worker to stop
-        cast("TextIOWrapper", sys.stdout).reconfigure(
-            line_buffering=True, write_through=False
-        )  # don't interleave lines
         try:
             with exit_codes():
                 worker = make(beat)

@@ -100,7 +100,8 @@ def worker(
         options |= ConsumerSettings.to_environment(one_message=False)
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Write JSON as UTF-8 in any locale. Flush each line, or buffered metrics would reach alarms late or never.
-        sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace", line_buffering=True)
+        # Write whole lines even with PYTHONUNBUFFERED, so that threads and processes don't interleave them.
+        sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace", line_buffering=True, write_through=False)
     sys.path.insert(0, str(Path.cwd()))
     with exit_codes(), health(health_file) as alive, terminable_pools():
         from claim_check.aws import wiring  # slow to import, and other commands may not need it

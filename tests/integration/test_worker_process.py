@@ -185,3 +185,13 @@ def test_multiple_processes_share_the_work_and_exit_together(make: Callable[...,
         os.kill(one if end == "kill one" else process.pid, signal.SIGTERM if end == "stop" else signal.SIGKILL)
         assert lines(ended(process)), "the output ends when all processes have ended"
     assert process.returncode == code
+
+
+@pytest.mark.parametrize("processes", ["1", "2"])
+def test_a_printed_line_is_written_in_one_piece_even_if_python_is_unbuffered(make, processes):
+    place = make()
+    place.send()
+    with place.worker("--processes", processes, handler="printing", PYTHONUNBUFFERED="1") as process:
+        place.drained()
+        process.terminate()
+        assert "another line" in ended(process).splitlines()

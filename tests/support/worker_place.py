@@ -66,6 +66,13 @@ def deaf(message: Message, tx: Transaction) -> None:
     tx.put(EFFECTS, {"pk": message.message_id, "pid": os.getpid()})
 
 
+def printing(message: Message, tx: Transaction) -> None:
+    """Print a line in two parts, and write between them as another process could."""
+    print("one", end=" ")
+    os.write(1, b"another line\\n")
+    print("line")
+
+
 def quitting(message: Message, tx: Transaction) -> None:
     raise SystemExit(7)
 '''
