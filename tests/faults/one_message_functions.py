@@ -21,11 +21,16 @@ from benchmarks.contention.instances import Setting
 from benchmarks.contention.workloads import TABLE, WORKLOADS, Workload
 from benchmarks.stand import Stand
 from claim_check import PermanentError, Table
+from claim_check.consume.batch import Consumer
 from claim_check.settings import ConsumerSettings
+from demo.waiting import wait_until
 
 TOTALS = Table(TABLE, "pk")
 QUICK_MESSAGES = 5
 SLOW_MESSAGES = 2
+
+_shortened = set()
+"""The numbers of the messages whose visibility timeout this process has shortened."""
 
 
 def add(_, tx):
@@ -54,7 +59,13 @@ def time_out_once(message, tx):
 
 
 def run_out_of_memory_once(message, tx):
-    _download_and(lambda: os.kill(os.getpid(), signal.SIGKILL), message, tx)
+    def die():
+        (number,) = message.json()
+        # If the process died any sooner, the message would stay hidden for the queue's whole visibility timeout.
+        wait_until(lambda: number in _shortened, what="a shorter visibility timeout")
+        os.kill(os.getpid(), signal.SIGKILL)
+
+    _download_and(die, message, tx)
 
 
 def exit_after_quick_messages(message, tx):
@@ -104,9 +115,22 @@ def drain(handler, *, messages, processes, timeout=60, **settings):
         return Drained(run.Result(**fields), log.read())
 
 
+def _recording_shortened_messages():
+    shorten = Consumer._shorten_visibility
+
+    def shorten_and_record(consumer, deliveries, *arguments):
+        shorten(consumer, deliveries, *arguments)
+        _shortened.update(int(delivery.sqs_message_id) for delivery in deliveries)
+
+    return mock.patch.object(Consumer, "_shorten_visibility", shorten_and_record)
+
+
 def drain_here(handler, messages, processes, seconds, log):
     os.dup2(os.open(log, os.O_WRONLY | os.O_APPEND), sys.stdout.fileno())
     WORKLOADS["test"] = Workload("DynamoDB", globals()[handler], lambda number: [number], 1, 0)
     run.SETTINGS["test"] = Setting(processes=processes, one_message=True, timeout_seconds=seconds)
-    with mock.patch("claim_check.consume.repeats.MAX_CALLS", 2):  # twenty calls of a slow handler take 15 seconds
+    with (
+        mock.patch("claim_check.consume.repeats.MAX_CALLS", 2),  # twenty calls of a slow handler take 15 seconds
+        _recording_shortened_messages(),
+    ):
         return run.drain_here("test", "test", messages, limit_seconds=240, url=None)

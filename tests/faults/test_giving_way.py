@@ -110,6 +110,8 @@ def test_a_lone_message_leaves_a_deadlock_by_itself_and_then_takes_the_turn(data
     def handle(_, tx, __, call):
         if call == 1:
             tx.connection.execute("SET LOCAL deadlock_timeout = '1h'")
+        else:
+            wait_for(lambda: stock(database), "the other session has committed")  # or they could deadlock again
         locks.append(len(turn_locks(database)))
         add(tx, 1, 2)
 
