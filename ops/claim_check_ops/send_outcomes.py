@@ -23,6 +23,7 @@ from claim_check.states.query import query_for
 from claim_check.states.reader import EventStates
 from claim_check.states.settings import StateSettings
 from claim_check_ops import deployments
+from claim_check_ops.events.attempts import is_set_aside_untried
 from claim_check_ops.inventory import Deployment, DeploymentNotFound, Inventory, NoDeployment, current_inventory
 from claim_check_ops.start_check import CannotStart, StartCheck, as_invoked, reading_settings_of
 from claim_check_ops.status.causes import recorded_error
@@ -181,6 +182,8 @@ def _failed_attempt(awaited: Awaited, event: Published, state: EventState) -> st
         return f"{state.code or 'unknown error'} (for details, this command needs permission to read whole inbox rows)"
     if row is None or row.state == "COMPLETED" or row.last_code in {PAUSED, RERUN}:
         return state.code
+    if is_set_aside_untried(row, earlier_attempts=_first_attempt_to_end(awaited.before) - 1):
+        return None
     return recorded_error(row) if row.last_code else ErrorCode.HANDLER_CRASHED
 
 

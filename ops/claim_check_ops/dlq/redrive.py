@@ -386,6 +386,8 @@ class Redrive:
                 continue
             copy = Moved(message.id, message.event_id, result.sqs_message_id, _queue(step).name, message.payload_bytes)
             copy.inbox_key = step.inbox_key or dead_letter_key(result.sqs_message_id)  # a rejection gets that key
+            if message.row is not None and message.row.state != "COMPLETED":  # a rerun resets the count
+                copy.earlier_attempts = message.row.attempts
             moved.append(copy)
             deletable.append(message)
         if moved:

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, Literal, Self
 
 from claim_check import object_keys, tables
 from claim_check.aws.failures import key_fix
-from claim_check.consume.inbox.rows import ERASED, SKIPPED, awaits_replacement, is_paused
+from claim_check.consume.inbox.rows import ERASED, SKIPPED, awaits_replacement
 from claim_check.consume.progress import is_of_load
 from claim_check.errors import ClaimCheckError, ConsumeError, ErrorCode, LostLease, PublishError
 from claim_check.limits import DAY_SECONDS
@@ -37,6 +37,7 @@ from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq import replacement_checks as checks
 from claim_check_ops.dlq.replacement_message import content_type_for, dropped_original, outgoing, with_envelope
 from claim_check_ops.dlq.replacement_warnings import warnings_for
+from claim_check_ops.events.attempts import has_failed_again
 from claim_check_ops.events.dead_letters import redacted
 
 if TYPE_CHECKING:
@@ -320,7 +321,7 @@ class Replacement:
         if row.sqs_message_id == sqs_message_id and not awaits_replacement(row):
             if row.state == "DEAD_LETTERED":
                 return "dead-lettered", row
-            if row.state == "FAILED" and not is_paused(row) and row.last_code != ErrorCode.UNAVAILABLE:
+            if has_failed_again(row, earlier_attempts=0):  # a replacement resets the count
                 return "retrying", row
         return "loading" if row.position.items > self.row.position.items else "waiting", row
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 from claim_check.consume.inbox import is_paused
 from claim_check.consume.inbox.rows import is_withdrawn
-from claim_check.errors import ErrorCode
 from claim_check_ops import terminal
+from claim_check_ops.events.attempts import has_failed_again
 from claim_check_ops.events.lookup import is_given_up
 
 if TYPE_CHECKING:
@@ -32,6 +32,7 @@ class Moved:
         final: Whether the outcome can no longer change.
         paused: Whether the handler has paused a resumable load, which continues when the message is next delivered.
             ``outcome`` is then ``open``.
+        earlier_attempts: The attempts that the inbox row already counted when the copy was sent.
     """
 
     sqs_message_id: str
@@ -44,6 +45,7 @@ class Moved:
     code: str | None = None
     final: bool = False
     paused: bool = False
+    earlier_attempts: int = 0
 
     @property
     def outcome_text(self) -> str:
@@ -75,12 +77,16 @@ class Moved:
             self.outcome = "failed"
             self.code = row.last_code
             self.final = row.state == "DEAD_LETTERED"
-        elif row.state == "FAILED" and row.last_code != ErrorCode.UNAVAILABLE and not is_paused(row):
+        elif has_failed_again(row, earlier_attempts=self.earlier_attempts):
             self.outcome = "failed"
             self.code = row.last_code
         else:
             self.outcome = "open"
             self.code = None
+
+    def document(self) -> dict[str, Any]:
+        """Return the message's entry in `Report.document`."""
+        return terminal.camel_case({name: value for name, value in asdict(self).items() if name != "earlier_attempts"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +169,7 @@ class Report:
             "succeeded": self.succeeded,
             "stopped": self.stopped,
             "seconds": round(self.seconds, 3),
-            "moved": [terminal.camel_case(asdict(copy)) for copy in self.moved],
+            "moved": [copy.document() for copy in self.moved],
             "stayed": [
                 {
                     "sqsMessageId": stayed.message.id,

@@ -212,6 +212,12 @@ def test_wait_does_not_report_a_pause_or_a_rerun_as_a_failure(command, code):
     assert send_failing_file(command, last_code=code).stderr == ""
 
 
+@pytest.mark.parametrize("attempts, failures", [(0, 0), (1, 1)])
+def test_wait_reports_a_message_that_is_set_aside_only_after_a_new_crash(command, attempts, failures):
+    result = send_failing_file(command, last_code="HandlerCrashed", attempts=attempts)
+    assert result.stderr.count("attempt failed") == failures
+
+
 def test_wait_exits_with_1_for_an_unsent_file_but_still_awaits_the_others(command):
     command.world.faults.fail("put_if_absent", PublishError("S3 refused the payload: AccessDenied"))
     result = command.run("later.csv", "good.csv", "--sensitive", "--wait", "--json")

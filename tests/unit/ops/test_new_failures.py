@@ -1,0 +1,90 @@
+"""Commands that wait for an outcome report a failure only if the message has failed since it was sent."""
+
+import pytest
+
+from claim_check.errors import Unavailable, WorkerStopped
+from claim_check.testing.faults import Crash
+from tests.support.dlq_world import DlqWorld
+from tests.support.replacements import BROKEN, CORRECTED, ReplacementWorld
+
+
+def crash(_message, _tx):
+    raise Crash
+
+
+def crash_once(world):
+    """Crash in an attempt at the first message, and let its lease expire."""
+    with pytest.raises(Crash):
+        world.deliver(world.consumer(crash), count=1)
+    world.clock.advance(3600)
+
+
+def crashed_dead_letter(world, *, moved_by_sqs=False, envelope=None):
+    sent = world.send(envelope)
+    crash_once(world)
+    if moved_by_sqs:
+        world.moved_by_sqs(sent)
+    else:
+        world.die(sent)
+    return sent
+
+
+def set_aside(world):
+    """Deliver the queued messages as one batch, which ends before any of them has run alone."""
+    count = len(world.queued())
+    world.faults.fail("take", Unavailable("throttled"), skip=count + 1, times=count)
+    world.send()  # a batch that fails as a whole would raise
+    world.deliver()
+    codes = [row.last_code for row in world.table.rows.values() if row.state == "FAILED"]
+    assert codes == ["HandlerCrashed"] * count
+
+
+def between_polls(world, *steps):
+    """Run the next step each time that the command waits while a message is queued."""
+    remaining = list(steps)
+
+    def run_next():
+        if remaining and world.queued():
+            remaining.pop(0)()
+
+    world.busy.meanwhile = run_next
+
+
+@pytest.mark.parametrize("moved_by_sqs", [False, True])
+@pytest.mark.parametrize("count, options", [(1, {}), (8, {"canary_seconds": None})], ids=["canary", "backlog"])
+def test_a_redrive_waits_for_messages_that_are_set_aside_to_run_alone(moved_by_sqs, count, options):
+    world = DlqWorld()
+    sent = [crashed_dead_letter(world, moved_by_sqs=moved_by_sqs) for _ in range(count)]
+    between_polls(world, lambda: set_aside(world), world.settle)
+    report = world.redriver(to="documents", **options).run()
+    assert (report.stopped, report.outcomes()) == (None, {"completed": count})
+    assert [world.effects(one) for one in sent] == [1] * count
+
+
+@pytest.mark.parametrize("moved_by_sqs", [False, True])
+def test_a_redrive_stops_if_its_canary_crashes_again(moved_by_sqs):
+    world = DlqWorld()
+    crashed_dead_letter(world, moved_by_sqs=moved_by_sqs)
+    between_polls(world, lambda: crash_once(world), lambda: set_aside(world), world.settle)
+    report = world.redriver(to="documents", canary_seconds=7200).run()
+    assert report.stopped.endswith("failed: HandlerCrashed. Fix the cause first")
+
+
+def test_a_redrive_waits_for_a_message_that_a_stopping_worker_gave_back():
+    world = DlqWorld()
+    world.dead()
+
+    def stop(_message, _tx):
+        raise WorkerStopped
+
+    between_polls(world, lambda: world.deliver(world.consumer(stop)), world.settle)
+    report = world.redriver().run()
+    assert (report.stopped, report.outcomes()) == (None, {"completed": 1})
+
+
+def test_a_replacement_that_is_set_aside_to_run_alone_is_still_waiting(tmp_path):
+    world = ReplacementWorld(tmp_path)
+    crashed_dead_letter(world, envelope=world.envelope(BROKEN, identity="file", content_type="text/csv"))
+    between_polls(world, lambda: set_aside(world))
+    result = world.replace(CORRECTED)
+    assert (result.outcome, result.row.state) == ("waiting", "FAILED")
