@@ -23,7 +23,7 @@ from claim_check.states.query import query_for
 from claim_check.states.reader import EventStates
 from claim_check.states.settings import StateSettings
 from claim_check_ops import deployments
-from claim_check_ops.events.attempts import is_set_aside_untried
+from claim_check_ops.events.attempts import Baseline
 from claim_check_ops.inventory import Deployment, DeploymentNotFound, Inventory, NoDeployment, current_inventory
 from claim_check_ops.start_check import CannotStart, StartCheck, as_invoked, reading_settings_of
 from claim_check_ops.status.causes import recorded_error
@@ -171,8 +171,10 @@ def _wait_until_done(awaited: Awaited, event: Published, deadline: Deadline) -> 
 def _failed_attempt(awaited: Awaited, event: Published, state: EventState) -> str | None:
     """Return the error of an unfinished event's last failed attempt, or None if none has failed since the send."""
     awaits_retry = state.status == "retrying" and state.code not in {PAUSED, RERUN} and state != awaited.before
-    is_in_retry = state.status == "processing" and state.attempts > _first_attempt_to_end(awaited.before)
-    if not (awaits_retry or is_in_retry):
+    baseline = Baseline(attempts=_ended_attempts(awaited.before), items=awaited.before.items)
+    has_failed = awaits_retry and baseline.is_new_failure(state.code, attempts=state.attempts, items=state.items)
+    is_in_retry = state.status == "processing" and _ended_attempts(state) > baseline.attempts
+    if not (has_failed or is_in_retry):
         return None
     tenant_id = query_for(event, tenant_id=None, sqs_message_id=None).tenant_id
     key = tables.inbox_key(consumer=awaited.name, tenant_id=tenant_id, idempotency_key=event.idempotency_key)
@@ -182,16 +184,14 @@ def _failed_attempt(awaited: Awaited, event: Published, state: EventState) -> st
         return f"{state.code or 'unknown error'} (for details, this command needs permission to read whole inbox rows)"
     if row is None or row.state == "COMPLETED" or row.last_code in {PAUSED, RERUN}:
         return state.code
-    if is_set_aside_untried(row, earlier_attempts=_first_attempt_to_end(awaited.before) - 1):
-        return None
     return recorded_error(row) if row.last_code else ErrorCode.HANDLER_CRASHED
 
 
-def _first_attempt_to_end(before: EventState) -> int:
-    """Return the number of the first attempt that can end after the send."""
-    if before.status == "retrying":
-        return before.attempts + 1
-    return before.attempts if before.status == "processing" else 1
+def _ended_attempts(state: EventState) -> int:
+    """Return how many of an unfinished event's attempts have ended."""
+    if state.status == "retrying":
+        return state.attempts
+    return state.attempts - 1 if state.status == "processing" else 0
 
 
 def state_text(state: EventState) -> str:

@@ -32,6 +32,7 @@ from claim_check_ops.dlq.pace import Limit, Pace, calls
 from claim_check_ops.dlq.planner import ROW_EXPIRED
 from claim_check_ops.dlq.queue import ArchiveSource, is_at_limit
 from claim_check_ops.dlq.report import Moved, Report, Stayed
+from claim_check_ops.events.attempts import Baseline
 from claim_check_ops.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import counted
@@ -386,8 +387,7 @@ class Redrive:
                 continue
             copy = Moved(message.id, message.event_id, result.sqs_message_id, _queue(step).name, message.payload_bytes)
             copy.inbox_key = step.inbox_key or dead_letter_key(result.sqs_message_id)  # a rejection gets that key
-            if message.row is not None and message.row.state != "COMPLETED":  # a rerun resets the count
-                copy.earlier_attempts = message.row.attempts
+            copy.baseline = _baseline(message)
             moved.append(copy)
             deletable.append(message)
         if moved:
@@ -470,6 +470,14 @@ def _most_frequent(planned: Sequence[Planned], *, ordered: bool) -> Planned:
         heads.setdefault(step.message.delivery.group_id if ordered else step.message.id, step)
     traceable = [step for step in heads.values() if step.inbox_key is not None]
     return max(traceable or heads.values(), key=lambda step: kinds[step.message.reason, step.message.event_type])
+
+
+def _baseline(message: DeadLetteredMessage) -> Baseline:
+    row = message.row
+    if row is None:
+        return Baseline()
+    starts_over = row.state == "COMPLETED" or message.is_conflict  # a rerun or a new payload resets the attempts
+    return Baseline(attempts=0 if starts_over else row.attempts, items=row.position.items)
 
 
 def _queue(step: Planned) -> Queue:

@@ -37,7 +37,7 @@ from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq import replacement_checks as checks
 from claim_check_ops.dlq.replacement_message import content_type_for, dropped_original, outgoing, with_envelope
 from claim_check_ops.dlq.replacement_warnings import warnings_for
-from claim_check_ops.events.attempts import has_failed_again
+from claim_check_ops.events.attempts import Baseline, has_failed_since
 from claim_check_ops.events.dead_letters import redacted
 
 if TYPE_CHECKING:
@@ -321,7 +321,7 @@ class Replacement:
         if row.sqs_message_id == sqs_message_id and not awaits_replacement(row):
             if row.state == "DEAD_LETTERED":
                 return "dead-lettered", row
-            if has_failed_again(row, earlier_attempts=0):  # a replacement resets the count
+            if has_failed_since(Baseline(items=self.row.position.items), row):  # a replacement resets the attempts
                 return "retrying", row
         return "loading" if row.position.items > self.row.position.items else "waiting", row
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 from claim_check.consume.inbox import is_paused
 from claim_check.consume.inbox.rows import is_withdrawn
 from claim_check_ops import terminal
-from claim_check_ops.events.attempts import has_failed_again
+from claim_check_ops.events.attempts import Baseline, has_failed_since
 from claim_check_ops.events.lookup import is_given_up
 
 if TYPE_CHECKING:
@@ -32,7 +32,6 @@ class Moved:
         final: Whether the outcome can no longer change.
         paused: Whether the handler has paused a resumable load, which continues when the message is next delivered.
             ``outcome`` is then ``open``.
-        earlier_attempts: The attempts that the inbox row already counted when the copy was sent.
     """
 
     sqs_message_id: str
@@ -45,7 +44,7 @@ class Moved:
     code: str | None = None
     final: bool = False
     paused: bool = False
-    earlier_attempts: int = 0
+    baseline: Baseline = field(default_factory=Baseline)
 
     @property
     def outcome_text(self) -> str:
@@ -77,7 +76,7 @@ class Moved:
             self.outcome = "failed"
             self.code = row.last_code
             self.final = row.state == "DEAD_LETTERED"
-        elif has_failed_again(row, earlier_attempts=self.earlier_attempts):
+        elif has_failed_since(self.baseline, row):
             self.outcome = "failed"
             self.code = row.last_code
         else:
@@ -86,7 +85,7 @@ class Moved:
 
     def document(self) -> dict[str, Any]:
         """Return the message's entry in `Report.document`."""
-        return terminal.camel_case({name: value for name, value in asdict(self).items() if name != "earlier_attempts"})
+        return terminal.camel_case({name: value for name, value in asdict(self).items() if name != "baseline"})
 
 
 @dataclass(frozen=True, slots=True)

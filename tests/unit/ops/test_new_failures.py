@@ -5,17 +5,21 @@ import pytest
 from claim_check.errors import Unavailable, WorkerStopped
 from claim_check.testing.faults import Crash
 from tests.support.dlq_world import DlqWorld
-from tests.support.replacements import BROKEN, CORRECTED, ReplacementWorld
+from tests.support.replacements import BROKEN, CORRECTED, ReplacementWorld, load
 
 
 def crash(_message, _tx):
     raise Crash
 
 
-def crash_once(world):
+def stop(_message, _tx):
+    raise WorkerStopped
+
+
+def crash_once(world, handler=crash):
     """Crash in an attempt at the first message, and let its lease expire."""
     with pytest.raises(Crash):
-        world.deliver(world.consumer(crash), count=1)
+        world.deliver(world.consumer(handler), count=1)
     world.clock.advance(3600)
 
 
@@ -73,13 +77,49 @@ def test_a_redrive_stops_if_its_canary_crashes_again(moved_by_sqs):
 def test_a_redrive_waits_for_a_message_that_a_stopping_worker_gave_back():
     world = DlqWorld()
     world.dead()
-
-    def stop(_message, _tx):
-        raise WorkerStopped
-
     between_polls(world, lambda: world.deliver(world.consumer(stop)), world.settle)
     report = world.redriver().run()
     assert (report.stopped, report.outcomes()) == (None, {"completed": 1})
+
+
+def test_a_stopping_worker_does_not_hide_an_earlier_crash_of_the_copy():
+    world = DlqWorld()
+    world.dead()
+    between_polls(world, lambda: crash_once(world), lambda: world.deliver(world.consumer(stop)))
+    report = world.redriver(canary_seconds=None, settle_seconds=3700).run()
+    assert (report.succeeded, report.outcomes()) == (False, {"failed: WorkerStopped": 1})
+
+
+def load_and(end):
+    def handle(message, tx):
+        load(message, tx)
+        end(message, tx)
+
+    return handle
+
+
+def test_a_redrive_notices_a_crash_after_a_load_has_reset_its_attempts():
+    world = DlqWorld()
+    crashed_dead_letter(world, moved_by_sqs=True, envelope=world.envelope(CORRECTED, content_type="text/csv"))
+    between_polls(
+        world, lambda: crash_once(world, load_and(crash)), lambda: crash_once(world), lambda: set_aside(world)
+    )
+    report = world.redriver(to="documents", canary_seconds=None, settle_seconds=7300).run()
+    assert report.outcomes() == {"failed: HandlerCrashed": 1}
+
+
+@pytest.mark.parametrize("crashes, outcome", [(0, "open"), (2, "failed: WorkerStopped")])
+def test_a_load_that_a_stopping_worker_gave_back_has_failed_only_if_it_used_an_attempt(crashes, outcome):
+    world = DlqWorld()
+    crashed_dead_letter(world, moved_by_sqs=True, envelope=world.envelope(CORRECTED, content_type="text/csv"))
+
+    def work():
+        for _ in range(crashes):
+            crash_once(world, load_and(crash))
+        world.deliver(world.consumer(load_and(stop)))
+
+    between_polls(world, work)
+    assert world.redriver(to="documents", canary_seconds=None).run().outcomes() == {outcome: 1}
 
 
 def test_a_replacement_that_is_set_aside_to_run_alone_is_still_waiting(tmp_path):

@@ -213,8 +213,9 @@ def test_wait_does_not_report_a_pause_or_a_rerun_as_a_failure(command, code):
 
 
 @pytest.mark.parametrize("attempts, failures", [(0, 0), (1, 1)])
-def test_wait_reports_a_message_that_is_set_aside_only_after_a_new_crash(command, attempts, failures):
-    result = send_failing_file(command, last_code="HandlerCrashed", attempts=attempts)
+@pytest.mark.parametrize("code", ["HandlerCrashed", "WorkerStopped"])
+def test_wait_reports_a_released_message_only_if_it_used_an_attempt(command, code, attempts, failures):
+    result = send_failing_file(command, last_code=code, attempts=attempts)
     assert result.stderr.count("attempt failed") == failures
 
 
