@@ -6,13 +6,16 @@ The state ``FAILED`` doesn't settle that, because the consumer also writes it wh
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox.rows import PAUSED
 from claim_check.errors import ErrorCode, WorkerStopped
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
+
+_RELEASES: Final = frozenset({ErrorCode.HANDLER_CRASHED, WorkerStopped.code})
+"""Codes that are written without using an attempt: a message waits to run alone after a crash, or its worker stops."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,12 +27,8 @@ class Baseline:
 
     def is_new_failure(self, code: str | None, *, attempts: int, items: int) -> bool:
         """Whether an event that awaits a retry, with this code and these counts, has failed since the send."""
-        has_advanced = items != self.items  # a load's progress clears both the code and the attempts
-        if code == ErrorCode.HANDLER_CRASHED:  # after an earlier crash, a message first waits to run alone
-            return has_advanced or attempts > self.attempts
-        if code == WorkerStopped.code:  # that uses no attempt, but overwrites the code of any failure before it
-            return attempts > (0 if has_advanced else self.attempts)
-        return True
+        has_advanced = items != self.items  # a load's progress resets the attempts, so they can't rule a failure out
+        return code not in _RELEASES or has_advanced or attempts > self.attempts
 
 
 def has_failed_since(baseline: Baseline, row: InboxRow) -> bool:

@@ -1,9 +1,12 @@
 """Commands that wait for an outcome report a failure only if the message has failed since it was sent."""
 
+from dataclasses import replace
+
 import pytest
 
 from claim_check.errors import Unavailable, WorkerStopped
 from claim_check.testing.faults import Crash
+from claim_check_ops.dlq.redrive import _baseline
 from tests.support.dlq_world import DlqWorld
 from tests.support.replacements import BROKEN, CORRECTED, ReplacementWorld, load
 
@@ -108,18 +111,32 @@ def test_a_redrive_notices_a_crash_after_a_load_has_reset_its_attempts():
     assert report.outcomes() == {"failed: HandlerCrashed": 1}
 
 
-@pytest.mark.parametrize("crashes, outcome", [(0, "open"), (2, "failed: WorkerStopped")])
-def test_a_load_that_a_stopping_worker_gave_back_has_failed_only_if_it_used_an_attempt(crashes, outcome):
+def test_a_stopping_worker_does_not_hide_the_crash_of_a_load_that_has_advanced():
     world = DlqWorld()
-    crashed_dead_letter(world, moved_by_sqs=True, envelope=world.envelope(CORRECTED, content_type="text/csv"))
+    world.die(world.send(world.envelope(CORRECTED, content_type="text/csv")))
+    between_polls(
+        world, lambda: crash_once(world, load_and(crash)), lambda: world.deliver(world.consumer(load_and(stop)))
+    )
+    report = world.redriver(canary_seconds=None, settle_seconds=3700).run()
+    assert report.outcomes() == {"failed: WorkerStopped": 1}
 
-    def work():
-        for _ in range(crashes):
-            crash_once(world, load_and(crash))
-        world.deliver(world.consumer(load_and(stop)))
 
-    between_polls(world, work)
-    assert world.redriver(to="documents", canary_seconds=None).run().outcomes() == {outcome: 1}
+@pytest.mark.parametrize("changes, attempts", [({}, 1), ({"state": "COMPLETED"}, 0), ({"fingerprint": "other"}, 0)])
+def test_attempts_count_from_zero_for_a_rerun_or_a_new_payload(changes, attempts):
+    world = DlqWorld()
+    crashed_dead_letter(world, moved_by_sqs=True)
+    (message,) = world.dlq().sample().messages
+    assert _baseline(replace(message, row=replace(message.row, **changes))).attempts == attempts
+
+
+def test_a_redrive_waits_for_a_partly_committed_load_that_is_set_aside():
+    world = DlqWorld()
+    sent = world.send(world.envelope(CORRECTED, content_type="text/csv"))
+    crash_once(world, load_and(crash))
+    crash_once(world)
+    world.die(sent)
+    between_polls(world, lambda: set_aside(world), lambda: world.settle(lambda: world.consumer(load)))
+    assert world.redriver().run().outcomes() == {"completed": 1}
 
 
 def test_a_replacement_that_is_set_aside_to_run_alone_is_still_waiting(tmp_path):
