@@ -10,6 +10,7 @@ import random
 import signal
 import sys
 import tempfile
+import time
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -172,6 +173,12 @@ def patient_worker(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("claim_check.worker.heartbeat.EXTENSION_SECONDS", PATIENCE_SECONDS)
     for step in ("RELEASE", "POLL", "SETTLE"):
         monkeypatch.setattr(f"claim_check.worker.loop.{step}_SECONDS", PATIENCE_SECONDS)
+
+
+@pytest.fixture
+def patient_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a batch wait for its threads on a busy machine, however little time the invocation has left."""
+    monkeypatch.setattr("claim_check.consume.batch.Consumer._give_up_at", lambda *_: time.monotonic() + 60)
 
 
 @pytest.fixture

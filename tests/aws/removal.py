@@ -48,7 +48,7 @@ def remove(account, name):
         "the stack": lambda: _delete_stack(name, interval=0.5 if account.is_emulator else 5),
         "the uploaded code": lambda: _empty(account.asset_bucket, asset_prefix(name)),
         "log groups": lambda: _delete_log_groups(
-            _log_prefixes(account, name), quiet_seconds=3 if account.is_emulator else 30
+            _log_prefixes(account, name), quiet_seconds=8 if account.is_emulator else 30
         ),
     }
     remaining = []

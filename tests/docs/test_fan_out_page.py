@@ -49,6 +49,7 @@ def test_one_event_reaches_three_pipelines_and_the_one_that_fails_is_redriven_al
             return " ".join(f"{one['about']}: {one['what']}" for one in status["findings"])
 
         wait_until(lambda: not is_empty(aws, variables[ConsumerSettings.variable("dlq_url")]), what="the failed one")
+        wait_until(lambda: is_empty(aws, variables[ConsumerSettings.variable("queue_url")]), what="its deletion")
         wait_until(lambda: dead_lettered() == "OrderPlaced/Shipping: dead-lettered messages: 1", what="its finding")
 
         aws.lambda_.update_function_configuration(

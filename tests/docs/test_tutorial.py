@@ -118,9 +118,12 @@ def steps() -> list[Block]:
 def test_every_tutorial_step_prints_what_the_page_shows(tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tutorial.folder)
     printed, failed = "", []
+    urls = tutorial.aws.sqs.list_queues(QueueNamePrefix="Invoices")["QueueUrls"]
+    (queue,) = (url for url in urls if "Dead" not in url)
     for block in steps():
         if not block.language:
             done = {line: tutorial.type(line) for line in block.text.splitlines()}
+            wait_until(lambda: is_empty(tutorial.aws, queue), what="the step's messages")
             printed = "".join(one.stdout for one in done.values())
             failed += [line.split(" --")[0] for line, one in done.items() if one.returncode]
         elif block.language == "diff":

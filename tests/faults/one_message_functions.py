@@ -17,7 +17,7 @@ from unittest import mock
 
 from benchmarks import child
 from benchmarks.contention import run
-from benchmarks.contention.instances import Setting
+from benchmarks.contention.instances import FORK, Setting
 from benchmarks.contention.workloads import TABLE, WORKLOADS, Workload
 from benchmarks.stand import Stand
 from claim_check import PermanentError, Table
@@ -28,9 +28,13 @@ from demo.waiting import wait_until
 TOTALS = Table(TABLE, "pk")
 QUICK_MESSAGES = 5
 SLOW_MESSAGES = 2
+COMPETING_PROCESSES = 4
 
 _shortened = set()
 """The numbers of the messages whose visibility timeout this process has shortened."""
+
+_all_started = FORK.Event()
+_starting = FORK.Barrier(COMPETING_PROCESSES, action=_all_started.set)
 
 
 def add(_, tx):
@@ -75,6 +79,8 @@ def exit_after_quick_messages(message, tx):
 
 
 def slow_among_quick(message, tx):
+    if not _all_started.is_set():  # or the slow handlers could finish before a quick one has started
+        _starting.wait(45)
     if message.json()[0] >= SLOW_MESSAGES:
         add(message, tx)
         return

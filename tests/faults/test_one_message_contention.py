@@ -30,7 +30,9 @@ def test_ten_processes_that_write_the_same_rows_get_the_right_total_without_dead
 
 
 def test_slow_handlers_that_keep_losing_to_quick_ones_are_not_dead_lettered():
-    drained = functions.drain(functions.slow_among_quick, messages=150, processes=4, max_attempts=1)
+    drained = functions.drain(
+        functions.slow_among_quick, messages=150, processes=functions.COMPETING_PROCESSES, max_attempts=1
+    )
     assert (drained.result.total, drained.result.dead_letters) == (150, 0)
     assert drained.counts[Metric.RETRIED] > 0
 

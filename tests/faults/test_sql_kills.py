@@ -18,7 +18,8 @@ from claim_check.settings import ConsumerSettings
 from claim_check.sql import Database
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres
-from tests.faults.sql_worker import ACCOUNTS, work
+from demo.waiting import wait_until
+from tests.faults.sql_worker import ACCOUNTS, VISIBILITY_SECONDS, work
 from tests.support.chaos import OTHERS, PATIENCE_SECONDS, DatabaseFaults, Processes, start_process
 from tests.support.effort import effort, sampled
 
@@ -83,8 +84,12 @@ def test_every_write_is_committed_once_despite_killed_workers_and_database_failu
             if left < calm:
                 next(strikes)()
                 calm = left - MESSAGES_BETWEEN
-        open_transactions = server.execute(b"SELECT count(*) " + OTHERS + b" AND starts_with(state, 'idle in')")
-    assert open_transactions == [(0,)]
+        # A handler that lost its lease may not have rolled back yet. A longer wait would hide a leak,
+        # because the server ends a transaction that has been idle for a whole lease.
+        open_transactions = b"SELECT count(*) " + OTHERS + b" AND starts_with(state, 'idle in')"
+        wait_until(
+            lambda: server.execute(open_transactions) == [(0,)], what="rollbacks", timeout=VISIBILITY_SECONDS / 3
+        )
     assert database.execute(b"SELECT count(*), count(DISTINCT id) FROM effect") == [(MESSAGES, MESSAGES)]
     assert database.execute(b"SELECT sum(balance) FROM account") == [(2 * MESSAGES,)]
     assert database.execute(b"SELECT state, count(*) FROM claim_check.inbox GROUP BY 1") == [("COMPLETED", MESSAGES)]

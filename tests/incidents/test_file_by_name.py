@@ -13,6 +13,7 @@ from aws_cdk import aws_s3 as s3
 
 from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.local.monitoring import monitored
+from demo.waiting import wait_until
 from tests.conftest import OnceForAll
 from tests.incidents.conftest import CODE, deployed
 from tests.incidents.test_screens import HOSTILE, PHONE, Operator
@@ -42,6 +43,8 @@ def shop(once_for_all: OnceForAll) -> Iterator[Shop]:
 
 def drop(shop: Shop, key: str, content: bytes = GOOD) -> None:
     shop.aws.s3.put_object(Bucket=DROPS, Key=key, Body=content)
+    url = f"s3://{DROPS}/{key}"
+    wait_until(lambda: all(event["state"] != "NOT_RECEIVED" for event in find(shop, url)), what="S3's event")
     shop.settle()
 
 

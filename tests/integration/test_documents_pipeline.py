@@ -148,6 +148,7 @@ def test_a_dead_lettered_copy_is_redriven_and_takes_effect_once(documents: Deplo
     assert copy["Body"] == pointer.body
     assert document(documents, pointer.message_id) is None
 
+    row_of(documents, pointer.message_id, "DEAD_LETTERED")
     staging.overwrite(pointer, b"the right bytes")
     for _ in range(2):  # a redrive that crashed before its delete sends twice
         documents.aws.sqs.send_message(QueueUrl=documents.consumer.queue_url, MessageBody=copy["Body"])

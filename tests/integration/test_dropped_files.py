@@ -131,6 +131,7 @@ def test_a_dead_lettered_file_can_be_shown_exported_and_redriven(deployed, tmp_p
     key = "initech/bad.csv"
     deployed.drop(key, NOT_UTF_8, bucket=IMPORTED)
     wait_until(lambda: deployed.messages("DLQ") == 1, what="the dead-lettered file")
+    deployed.settle()
     identity = deployed.id_of(key)
     listed = deployed.command("dlq", "list")
     shown = deployed.command("dlq", "show", identity)
@@ -168,6 +169,7 @@ def test_reuploading_a_file_fixes_a_failed_load_but_cannot_change_a_completed_lo
     key = "acme/again.csv"
     deployed.drop(key, NOT_UTF_8)
     wait_until(lambda: deployed.messages("DLQ") == 1, what="the dead-lettered file")
+    deployed.settle()
     deployed.drop(key, orders(2))
     deployed.wait_for(key, ("acme", 2))
     deployed.forget(key)

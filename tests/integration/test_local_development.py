@@ -174,7 +174,12 @@ def test_send_and_status_report_a_failing_handler_while_it_is_retried(project):
     with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, text=True) as sending:
         try:
             assert sending.stderr.readline().endswith("attempt failed, still waiting: IndexError at handler.py:2\n")
-            assert "IndexError at handler.py:2" in run_command(project.aws, "status").stdout
+            # `status` reads each state separately, so it can miss a row whose attempt starts or ends meanwhile.
+            wait_until(
+                lambda: "IndexError at handler.py:2" in run_command(project.aws, "status").stdout,
+                what="the error",
+                timeout=30,
+            )
             assert sending.poll() is None
             project.save("handler.py", "def handle(message, tx): ...")
             assert sending.wait(120) == 0

@@ -26,6 +26,7 @@ def handle(message, tx):
 
 def test_messages_and_commands_follow_the_alias(embedded_aws, tmp_path, monkeypatch):
     aws = embedded_aws
+    monkeypatch.setattr(start_check, "PATIENCE_SECONDS", 600)  # its invocation could take the one warm process
     calls, assembly, source = tmp_path / "calls", tmp_path / "out", tmp_path / "code" / "scans.py"
     source.parent.mkdir()
     source.write_text(HANDLER)

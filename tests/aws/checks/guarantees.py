@@ -144,7 +144,8 @@ def _parts_of_payloads(app, tenant):
 def _retried_from_a_shared_batch(app):
     """Send a batch with one failing message. Return whether Lambda delivered that message together with another."""
     failing, *others = tenants = [unique() for _ in range(10)]
-    events = [_event(failing, "text", "FailsOnce"), *(_event(tenant, "text") for tenant in others)]
+    events = [_event(tenant, "text") for tenant in others]
+    events.insert(5, _event(failing, "text", "FailsOnce"))  # a poller often takes the first message alone
     app.invoke("StandardPublisher", {"events": events})
     for tenant in tenants:
         app.expect_effects(tenant, [sha256("text")])
