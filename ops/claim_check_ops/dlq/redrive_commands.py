@@ -139,6 +139,7 @@ def redrive(
 
     Exits with 0 if all selected messages were handled; 1 if some were left, failed, or could not be received, an --id
     matches nothing, or the redrive stopped; 2 on a usage error, before anything is changed; and 130 if interrupted.
+    An outcome that is still unknown after --settle is not a failure, so check `claim-check status` afterward.
     """
     selection = Selection(
         reasons=reason or (),
