@@ -398,6 +398,20 @@ def test_a_long_statement_is_canceled_at_the_messages_deadline(
     assert time.monotonic() - began < 30
 
 
+def test_the_servers_timeouts_follow_the_messages_deadline(pipeline: Pipeline) -> None:
+    """The deadline is a second before the invocation ends, which leaves time to record the failure."""
+    timeouts = []
+
+    def show(_: Message, tx: Transaction) -> None:
+        has_whole = tx.connection.info.server_version >= 17_00_00
+        whole = "transaction_timeout" if has_whole else "idle_in_transaction_session_timeout"
+        for name in ("lock_timeout", "statement_timeout", whole):
+            timeouts.extend(tx.connection.execute(f"SHOW {name}").fetchone())
+
+    pipeline.deliver(show, remaining=51)
+    assert timeouts == ["45s", "50s", "55s"]
+
+
 def test_statements_after_the_deadline_raise_deadline_exceeded(pipeline: Pipeline) -> None:
     def work(_: Message, tx: Transaction) -> None:
         tx.connection.execute("SELECT 1")
