@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from itertools import product
+from unittest.mock import patch
 
 import pytest
 from typer.testing import CliRunner
@@ -69,10 +70,11 @@ def redrive_and_consume(pipeline):
         consume(pipeline, load)
         return is_last
 
-    with ThreadPoolExecutor(1) as pool:
+    # The variables outlive the thread: creating a client fails if one is removed at the same moment.
+    with patch.dict(os.environ, pipeline.variables(handler="orders:handle")), ThreadPoolExecutor(1) as pool:
         consumer = pool.submit(wait_until, consume_once, what="the redrive", timeout=SECONDS, interval=0.1)
         try:
-            result = CliRunner().invoke(app, REDRIVE, env=pipeline.variables(handler="orders:handle"))
+            result = CliRunner().invoke(app, REDRIVE)
         finally:
             redriven.set()
     consumer.result()
