@@ -181,6 +181,7 @@ class Worker:
         )
         self._thread_numbers = count()
         self._stop_requests: SimpleQueue[BaseException | None] = SimpleQueue()
+        self._overdue_error: DeadlineExceeded | None = None
         self._ended = threading.Event()
         self._context = copy_context()
 
@@ -215,7 +216,7 @@ class Worker:
         if error is None:
             self._log("worker is asked to stop")
             self._shut_down(receivers, updaters)
-            error = self._failure()
+            error = self._overdue_error or self._failure()
         self._ended.set()
         self._schedule.close()
         self._telemetry.flush()
@@ -318,8 +319,8 @@ class Worker:
 
     def _stop_for_overdue(self, reason: str) -> None:
         fix = "Fix: restart the worker, and set timeouts on the calls that the handler makes"
+        self._overdue_error = DeadlineExceeded(f"{reason}. {fix}")
         self.stop()
-        self._stop_requests.put(DeadlineExceeded(f"{reason}. {fix}"))
 
     def _limit_isolation(self) -> None:
         for records in self._schedule.limit_isolation():

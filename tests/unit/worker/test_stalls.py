@@ -172,6 +172,24 @@ def test_a_worker_with_too_many_hung_handlers_exits_with_an_error(world, monkeyp
     handler.gate.open()
 
 
+def test_the_error_about_hung_handlers_is_raised_however_quickly_the_worker_shuts_down(world, monkeypatch):
+    monkeypatch.setattr("claim_check.worker.loop.MAX_OVERDUE_HANDLERS", 1)
+    handler = _Handler(world.send())
+    started = make_worker(world, handler, ends=False, concurrency=2, time_limit_seconds=5).start()
+    stop = started.worker.stop
+
+    def stop_and_wait_for_the_end():
+        stop()
+        wait_for(lambda: not started.thread.is_alive(), "the worker ends")
+
+    monkeypatch.setattr(started.worker, "stop", stop_and_wait_for_the_end)
+    handler.gate.reached()
+    beat(world, started.worker, 5)
+    with pytest.raises(DeadlineExceeded, match="have not returned"):
+        started.join()
+    handler.gate.open()
+
+
 @pytest.mark.parametrize("one_message", [False, True])
 def test_with_one_thread_the_next_message_waits_for_an_overdue_handler(world, one_message):
     slow = _Handler(world.send())
