@@ -51,6 +51,7 @@ class Project:
         self.producer = next(json.loads(value) for name, value in stack.outputs.items() if PRODUCER_OUTPUT in name)
         (mapping,) = event_source_mappings(aws.lambda_)
         self.function = mapping["FunctionArn"].split(":")[6]
+        aws.lambda_logs(self.function)  # creates the client now, as a thread can't while `send` removes variables
 
     def restore(self):
         shutil.rmtree(self.package)

@@ -466,7 +466,7 @@ def interruptible() -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("interruptible")
-def test_ctrl_c_stops_parts_in_flight_and_aborts_the_upload() -> None:
+def test_ctrl_c_stops_parts_in_flight_and_aborts_the_upload(monkeypatch) -> None:
     """The main thread waits for parts that would take minutes: an interrupt stops them, and the upload is aborted."""
 
     class Slow(InMemoryObjects):
@@ -479,13 +479,14 @@ def test_ctrl_c_stops_parts_in_flight_and_aborts_the_upload() -> None:
                 body.read(1)
                 time.sleep(0.01)
 
-    def interrupt() -> None:
-        begun.wait(60)
-        os.kill(os.getpid(), signal.SIGINT)
+    def interrupted_wait(*_, **__):
+        # Python can miss a signal that another thread sends just before the main thread blocks.
+        assert begun.wait(60)
+        signal.raise_signal(signal.SIGINT)
 
     setup, begun = Setup(parallel=2), threading.Event()
     setup.objects = Slow(setup.clock, setup.faults)
-    threading.Thread(target=interrupt, daemon=True).start()
+    monkeypatch.setattr("claim_check.payloads.writer.wait", interrupted_wait)
     with pytest.raises(KeyboardInterrupt):
         setup.put()
     assert setup.calls[-1] == "abort_upload"

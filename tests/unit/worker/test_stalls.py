@@ -21,8 +21,9 @@ def world():
 
 def interrupted(world, **options):
     """A message of a worker that was killed."""
-    sent = world.send(**options)
-    world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1)
+    with world.queue._lock:  # a running worker must not receive the message before its row exists
+        sent = world.send(**options)
+        world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1)
     return sent
 
 
