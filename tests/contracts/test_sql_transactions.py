@@ -507,7 +507,7 @@ def test_no_attempt_is_counted_when_a_handler_times_out_waiting_for_a_database_l
     pipeline = Pipeline(world, pool_of_url)
     with psycopg.connect(url, application_name="psql") as forgotten, ThreadPoolExecutor(1) as pool:
         forgotten.execute("LOCK TABLE upload IN EXCLUSIVE MODE")
-        delivery = pool.submit(pipeline.deliver, insert, remaining=4)
+        delivery = pool.submit(pipeline.deliver, insert, remaining=11)
         (found,) = wait_until(lambda: locks(url, seconds=0), what="a handler that waits")
         assert found.findings[0].what.startswith(
             f"1 transaction waits for a lock of process {forgotten.info.backend_pid} ("

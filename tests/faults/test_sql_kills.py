@@ -90,9 +90,9 @@ def test_every_write_is_committed_once_despite_killed_workers_and_database_failu
         wait_until(
             lambda: server.execute(open_transactions) == [(0,)], what="rollbacks", timeout=VISIBILITY_SECONDS / 3
         )
-    assert database.execute(b"SELECT count(*), count(DISTINCT id) FROM effect") == [(MESSAGES, MESSAGES)]
-    assert database.execute(b"SELECT sum(balance) FROM account") == [(2 * MESSAGES,)]
-    assert database.execute(b"SELECT state, count(*) FROM claim_check.inbox GROUP BY 1") == [("COMPLETED", MESSAGES)]
+    assert server.execute(b"SELECT count(*), count(DISTINCT id) FROM effect") == [(MESSAGES, MESSAGES)]
+    assert server.execute(b"SELECT sum(balance) FROM account") == [(2 * MESSAGES,)]
+    assert server.execute(b"SELECT state, count(*) FROM claim_check.inbox GROUP BY 1") == [("COMPLETED", MESSAGES)]
     assert waiting(dlq) == 0
 
 
