@@ -167,6 +167,7 @@ class Sqs:
     def __init__(self, clock):
         self.now = clock.now
         self.queues = {}
+        self.during_long_poll = lambda: None
 
     def deploy(self, stack):
         """Create or update the queues of a stack."""
@@ -216,6 +217,8 @@ class Sqs:
 
     def receive_message(self, request):
         queue = self.queue(request["QueueUrl"])
+        if request.get("WaitTimeSeconds") and not queue.receivable():
+            self.during_long_poll()
         received = queue.receive(request.get("MaxNumberOfMessages", 1), request.get("VisibilityTimeout"))
         return {"Messages": [message.to_api() for message in received]}
 

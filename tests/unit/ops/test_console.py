@@ -5,6 +5,7 @@ import re
 import shlex
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 from types import SimpleNamespace
@@ -247,6 +248,33 @@ def test_redrive_rejects_an_empty_selection(console, query):
     assert "Fix:" in console.get(f"/preview?{query}", status=400)
     assert console.client.post(f"/redrive?{query}").status_code == 400
     assert console.receiver.redrives == {}
+
+
+def test_a_long_fifo_group_is_named_and_the_result_counts_what_the_preview_missed(console):
+    console.world = DlqWorld(fifo=True)
+    console.world.dead(25)
+    assert text(console.get("/dead-letters")).count("group g-0") == 10
+    console.redrive(console.get("/preview"))
+    (run,) = console.receiver.redrives
+    assert "could not receive about 15 more messages" in text(console.get("/progress", run=run))
+
+
+def test_closing_the_console_ends_a_read_and_releases_its_messages(console):
+    world = console.world
+    world.dead(30)
+    is_reading = threading.Event()
+
+    def wait_for_ctrl_c():
+        is_reading.set()
+        assert console.receiver._closing.wait(60)
+
+    world.faults.on("receive_batch", wait_for_ctrl_c)
+    with ThreadPoolExecutor(1) as requests:
+        read = requests.submit(console.receiver.sample, world.dlq(), None)
+        assert is_reading.wait(60)
+        console.receiver.close()
+    assert isinstance(read.exception(), Unavailable)
+    assert (len(world.queue.receives), world.all_visible()) == (1, True)
 
 
 def test_pages_do_not_read_the_dlq_during_a_redrive(console, monkeypatch):

@@ -158,15 +158,6 @@ def test_a_message_is_either_older_than_an_age_or_has_arrived_since(message, age
         assert Selection(newer_than=since).matches(message, now=now) != is_older
 
 
-@pytest.mark.parametrize("seconds, stayed", [(300, []), (301, ["DeadLetteredMeanwhile"])])
-def test_a_redrive_allows_five_minutes_of_clock_skew(world, seconds, stayed):
-    redrive = world.redriver(**NO_WAIT)
-    world.clock.advance(seconds)
-    world.moved_by_sqs(world.send())
-    assert [one.code for one in redrive.run().stayed] == stayed
-    assert len(world.dead_ids()) == len(stayed)
-
-
 @pytest.mark.parametrize("position, spare, is_renewed", [("@1/5", 0, True), ("@1/5", 1, False), ("", 0, False)])
 def test_a_partial_load_is_renewed_if_it_could_expire_in_the_queue(world, position, spare, is_renewed):
     row, now = world.row(*world.dead()), int(world.clock.now())

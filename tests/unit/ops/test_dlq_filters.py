@@ -7,9 +7,11 @@ import pytest
 from typer.main import get_command
 
 from claim_check.consume.inbox.rows import REPLACING, RERUN
+from claim_check.messages.delivery import queue_name
 from claim_check.testing.clock import START
 from claim_check_ops.dlq.commands import app
 from claim_check_ops.terminal import iso
+from tests.support.arrivals import CONDITIONS, Arrivals
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DAY, DlqWorld, broken
 
@@ -31,6 +33,7 @@ FILTERS = {
     "--id {sqs_id}": "error",
     "--older-than 1h": "old",
     "--older-than 0s": "old",
+    f"--older-than {iso(START + 2 * HOUR)}": "old",
     "--since 1h": "plain tenant type reason error",
     "--since 0s": "plain tenant type reason error",
     f"--since {iso(START + 2 * HOUR)}": "plain tenant type reason error",
@@ -41,8 +44,13 @@ FILTERS = {
 
 
 @pytest.fixture
-def world():
-    return DlqWorld()
+def fifo():
+    return False
+
+
+@pytest.fixture
+def world(fifo):
+    return DlqWorld(fifo=fifo)
 
 
 @pytest.fixture
@@ -54,7 +62,7 @@ def command(world, tmp_path, monkeypatch):
 def moved_by_sqs(world, name, *, tenant="acme", event_type="Placed", after=0, **row):
     """Return the SQS ID of a new dead letter, whose last attempt failed ``after`` seconds after it was sent."""
     envelope = replace(world.envelope(b"{}", identity=name, inline=True), tenant_id=tenant, event_type=event_type)
-    sent = world.send(envelope)
+    sent = world.send(envelope, group=name if world.fifo else None)
     world.clock.advance(after)
     failure = {"state": "FAILED", "last_code": "HandlerFailed", "last_message": "KeyError at orders.py:71"}
     world.seed_row(sent, **failure | {"updated_at": world.clock.now(), "ttl": int(START) + 60 * DAY} | row)
@@ -62,11 +70,12 @@ def moved_by_sqs(world, name, *, tenant="acme", event_type="Placed", after=0, **
     return sent.sqs_message_id
 
 
-def selected(command, words, options):
+def selected(command, words, options, code=0):
     """Return the SQS IDs that a command reports. With --go, exactly those must have left the queue."""
     before = set(command.world.dead_ids())
-    destination = "--to documents" if words.startswith("redrive") and "--source-queue" in options else ""
-    document = command.run(*shlex.split(f"{words} {options} {destination} --json"))
+    queue = queue_name(command.world.queue_url)
+    destination = f"--to {queue}" if words.startswith("redrive") and "--source-queue" in options else ""
+    document = command.run(*shlex.split(f"{words} {options} {destination} --json"), code=code)
     entries = next(document[name] for name in ("plan", "moved", "messages") if name in document)
     ids = {entry if isinstance(entry, str) else entry["sqsMessageId"] for entry in entries}
     assert before - set(command.world.dead_ids()) == (ids if "--go" in words else set())
@@ -74,11 +83,11 @@ def selected(command, words, options):
     return ids
 
 
-@pytest.mark.parametrize(
-    "words, options",
-    [(words, one) for words in COMMANDS for one in FILTERS if words != "check" or not one.startswith(NOT_ON_CHECK)],
-)
-def test_a_filter_selects_the_same_messages_in_every_command(world, command, words, options):
+CASES = [(words, one) for words in COMMANDS for one in FILTERS if words != "check" or not one.startswith(NOT_ON_CHECK)]
+
+
+def fill_queue(world, options):
+    """Add each event of `FILTERS`. Return the options with their values filled in, and the SQS IDs that they select."""
     ids = {"old": moved_by_sqs(world, "old")}
     world.clock.advance(2 * HOUR)
     differences = {
@@ -92,10 +101,28 @@ def test_a_filter_selects_the_same_messages_in_every_command(world, command, wor
     ids |= {name: moved_by_sqs(world, name, **difference) for name, difference in differences.items()}
     world.queue.messages(world.dlq_url)[-1].dead_letter_source = "arn:aws:sqs:us-east-1:000000000000:former"
     (cause,) = (message.cause for message in world.dlq().sample().messages if message.event_id == "error")
+    return options.format(cause=cause, sqs_id=ids["error"]), {ids[name] for name in FILTERS[options].split()}
 
-    found = selected(command, words, options.format(cause=cause, sqs_id=ids["error"]))
 
-    assert found == {ids[name] for name in FILTERS[options].split()}
+@pytest.mark.parametrize("words, options", CASES)
+def test_a_filter_selects_the_same_messages_in_every_command(world, command, words, options):
+    options, expected = fill_queue(world, options)
+    assert selected(command, words, options) == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fifo", [False, True])
+@pytest.mark.parametrize("condition", CONDITIONS)
+@pytest.mark.parametrize("words, options", CASES)
+def test_a_filter_selects_the_same_messages_while_others_arrive(world, command, words, options, condition):
+    options, expected = fill_queue(world, options)
+    arrivals = Arrivals(world, **condition)
+    changes_queue = words == REDRIVE or words.startswith("delete")
+    has_found_all = words.startswith("delete") and options.split()[1:] == list(expected)  # by its SQS ID
+    code = int(changes_queue and arrivals.held and not has_found_all)
+    found = selected(command, words, options, code=code)
+    assert (found if changes_queue else found - set(arrivals.ids)) == expected
+    assert set() < set(arrivals.ids) <= set(world.dead_ids())
 
 
 def test_the_table_has_every_filter():

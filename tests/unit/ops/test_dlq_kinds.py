@@ -13,11 +13,13 @@ from claim_check.aws import wiring
 from claim_check.aws.postgres import database
 from claim_check.consume.inbox.rows import RERUN, is_deleted
 from claim_check.errors import InfrastructureUnavailable, Unavailable
+from claim_check.messages.delivery import queue_name
 from claim_check.settings import ForeignMessages
 from claim_check.sql import Connection
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.selection import Selection
+from tests.support.arrivals import CONDITIONS, Arrivals
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import ARN, DAY, DlqWorld, broken
 from tests.support.harness import TENANT
@@ -45,8 +47,13 @@ EVERYTHING = ("--since", "1d")
 
 
 @pytest.fixture
-def world():
-    return DlqWorld()
+def fifo():
+    return False
+
+
+@pytest.fixture
+def world(fifo):
+    return DlqWorld(fifo=fifo)
 
 
 @pytest.fixture
@@ -92,7 +99,9 @@ def left(request, world, ids):
         world.queue._queue(world.dlq_url).messages.clear()
 
     def kinds():
-        archived = [message.id for message in world.archive.messages("documents-dlq")] if world.archive else []
+        archived = (
+            [message.id for message in world.archive.messages(queue_name(world.dlq_url))] if world.archive else []
+        )
         return {kind for kind, identity in ids.items() if identity in world.dead_ids() + archived}
 
     return kinds
@@ -146,6 +155,16 @@ def test_erase_does_what_its_preview_counted_and_reports_what_it_leaves(world, i
         assert {line.split()[2] for line in report.not_deleted} == {ids["malformed"]}
         assert ["--source-queue search" in line for line in others] == [True]
     assert counts[0] == counts[1] > 0
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+@pytest.mark.parametrize("condition", CONDITIONS)
+@pytest.mark.parametrize("name, kept", [("redrive", {"malformed", OTHER}), ("delete", {OTHER})])
+def test_arrivals_do_not_change_what_happens_to_any_kind(world, command, left, *, condition, name, kept):
+    arrivals = Arrivals(world, **condition)
+    report = command.run(name, *EVERYTHING, "--go", "--json", code=int(name == "redrive" or arrivals.held))
+    assert (left(), report["unseen"]) == (kept, arrivals.held)
+    assert set() < set(arrivals.ids) <= set(world.dead_ids())
 
 
 @pytest.mark.parametrize("name", KINDS)
@@ -289,7 +308,7 @@ def test_marking_a_row_does_not_make_its_message_look_older_or_newer(world, comm
 )
 def test_delete_fails_if_it_cannot_mark_a_row_unless_it_has_no_write_access(world, command, *, make, left, error, code):
     make(world)
-    world.faults.fail("replace", Unavailable(error))
+    world.faults.fail("replace", Unavailable(f"{error} in table AccessDenied")._with_aws_code(error))
     output = command.run("delete", *EVERYTHING, "--go", code=code)
     assert error.removesuffix("Exception") in output
     assert f"keeps {left}" in output

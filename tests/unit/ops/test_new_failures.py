@@ -7,6 +7,8 @@ import pytest
 from claim_check.errors import Unavailable, WorkerStopped
 from claim_check.testing.faults import Crash
 from claim_check_ops.dlq.redrive import _baseline
+from claim_check_ops.events.attempts import Baseline, CrashWatch
+from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld
 from tests.support.replacements import BROKEN, CORRECTED, ReplacementWorld, load
 
@@ -145,3 +147,42 @@ def test_a_replacement_that_is_set_aside_to_run_alone_is_still_waiting(tmp_path)
     between_polls(world, lambda: set_aside(world))
     result = world.replace(CORRECTED)
     assert (result.outcome, result.row.state) == ("waiting", "FAILED")
+
+
+@pytest.mark.parametrize("moved_by_sqs", [False, True])
+@pytest.mark.parametrize(
+    "options, outcome, code",
+    [("", "failed: HandlerCrashed", 1), ("--settle 30s", "open", 0), ("--no-canary", "open", 0)],
+)
+def test_by_default_a_redrive_waits_out_the_lease_of_a_message_that_had_crashed(
+    tmp_path, monkeypatch, *, moved_by_sqs, options, outcome, code
+):
+    world = DlqWorld()
+    for _ in range(2):
+        crashed_dead_letter(world, moved_by_sqs=moved_by_sqs)
+
+    def crash_again():
+        with pytest.raises(Crash):
+            world.deliver(world.consumer(crash))
+
+    between_polls(world, lambda: world.deliver(count=1), crash_again)
+    report = Command(world, tmp_path, monkeypatch).run("redrive", "--go", "--json", *options.split(), code=code)
+    assert report["outcomes"] == {"completed": 1, outcome: 1}
+
+
+@pytest.mark.parametrize(
+    "changes, seconds, has_failed",
+    [
+        pytest.param({}, 60, False, id="running"),
+        pytest.param({}, 61, True, id="run out"),
+        pytest.param({"updated_at": 150}, 55, False, id="a load has advanced"),
+        pytest.param({"updated_at": 150, "lease_until": 210}, 61, False, id="extended"),
+        pytest.param({"updated_at": 160, "lease_until": 220, "attempts": 2}, 60, True, id="taken over"),
+    ],
+)
+def test_a_message_has_crashed_again_only_once_its_lease_is_over(changes, seconds, has_failed):
+    world = DlqWorld()
+    row = replace(world.row(*world.dead()), state="IN_PROGRESS", attempts=1, updated_at=100, lease_until=160)
+    watch = CrashWatch(had_crashed=True)
+    assert not watch.has_failed_again(Baseline(), row, now=0)
+    assert watch.has_failed_again(Baseline(), replace(row, **changes), now=seconds) == has_failed

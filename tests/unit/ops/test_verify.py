@@ -57,7 +57,7 @@ def test_verify_retries_deleting_its_test_message_when_another_reader_has_the_me
     ours = Delivery(sqs_message_id="1", receipt_handle="1", body="")
     answers = iter([[], [ours], []])  # the other command has held it, and given it back
     reader = SimpleNamespace(take=lambda _: next(answers), remove=lambda _: set(), keep=lambda: None)
-    queue = SimpleNamespace(sources=lambda _: nullcontext([reader]))
+    queue = SimpleNamespace(reader=lambda _: nullcontext(reader))
     monkeypatch.setattr(DeadLetterQueue, "of", lambda _: queue)
     test = ConsumerTest.__new__(ConsumerTest)
     test.settings = ConsumerSettings.__new__(ConsumerSettings)
