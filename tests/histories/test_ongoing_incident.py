@@ -4,6 +4,7 @@ import re
 import uuid
 
 import pytest
+from aws_cdk import Duration
 
 from claim_check_cdk import FifoOptions
 from tests.support.simulation.modes import MODES
@@ -49,6 +50,24 @@ def test_a_group_of_25_keeps_its_order_after_a_failed_canary_or_is_reported(acco
     assert applied == (names if follows_advice else [*names[1:], names[0]])
     assert (report["succeeded"], len(report["outOfOrder"])) == (True, 0 if follows_advice else 24)
     assert shop.dlq.messages == []
+
+
+@pytest.mark.parametrize("retries", [{}, {"retry_for": Duration.minutes(1)}], ids=["attempts", "retry_for"])
+@pytest.mark.parametrize(
+    "failing, options, overtaking",
+    [("dlq redrive", "", 11), ("dlq redrive", "--limit 3", 3), ("inbox rerun --id e-0", "", 0)],
+)
+def test_a_report_counts_the_events_that_overtook_one_that_failed_again(
+    account, shop, *, retries, failing, options, overtaking
+):
+    shop.deploy(**FIFO, **retries)
+    for number in range(12):
+        shop.dead_letter(f"e-{number}", inline(), group_id="wallet")
+    shop.error = RuntimeError("not fixed yet")
+    assert account.cli(failing, "--go").exit_code == 1
+    account.wait(minutes=5)
+    shop.error = None
+    assert len(shop.report(f"dlq redrive --go {options}")["outOfOrder"]) == overtaking
 
 
 @pytest.mark.parametrize("words", ["inbox rerun --id second", "dlq replace second {file}"])

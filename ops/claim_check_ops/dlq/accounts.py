@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from claim_check.dead_letters.messages import original_message_id
 from claim_check_ops.dlq.bodies import without_body
-from claim_check_ops.dlq.order import Place, can_lose_order
+from claim_check_ops.dlq.order import Place, can_lose_order, unread_places
 from claim_check_ops.dlq.queue import ArchiveSource, backlog_of, is_at_limit
 from claim_check_ops.dlq.report import ARRIVED_MEANWHILE, Stayed
 
@@ -57,6 +57,11 @@ class Accounts:
         self._report.at_limit = is_at_limit(self._source)
         is_in_doubt = self._report.at_limit or (backlog.has_arrivals and backlog.may_conceal_one)
         self._report.unseen += max(int(is_in_doubt), min(missed, unexplained))
+
+    def end_run(self) -> None:
+        """Report the dead letters that weren't read, but that the sent messages may have overtaken."""
+        if self._report.moved and self._report.places and self._dlq.ingest is None:
+            self._report.places += unread_places(self._dlq, self._report.places)
 
     def select(self, messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
         """Return the received messages that the redrive has to act on, and report the others."""
@@ -116,7 +121,7 @@ class Accounts:
             self._report.other_queues[message.source_queue or "-"] += 1
             return False
         if can_lose_order(self._dlq):
-            self._report.places.append(Place.of(message))
+            self._report.places.append(Place.of(message, retry_for=self._dlq.settings.retry_for_seconds))
         if not self._selection.matches(message, now=self._now):
             self._report.not_selected[message.kind] += 1
             return False

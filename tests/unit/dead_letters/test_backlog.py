@@ -32,7 +32,7 @@ def rounds(number, *received, is_full=False, dry_seconds=0.0):
     ],
 )
 def test_a_read_ends_only_once_it_has_caught_up(history, is_over):
-    backlog = Backlog(began_at=1000.0, rounding=1.0, count=5)
+    backlog = Backlog(began_at=1001.0, counted_at=1001.0, count=5)
     for one in history:
         backlog.note_round(**one)
     assert backlog.is_over == is_over

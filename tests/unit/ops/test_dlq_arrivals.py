@@ -103,6 +103,22 @@ def test_a_group_of_exactly_ten_is_complete_once_the_count_has_settled(world):
     assert erase(world, "globex") == (0, [])
 
 
+@ONLY_FIFO
+def test_an_arrival_in_the_first_second_does_not_make_up_for_a_blocked_message(world):
+    world.dead(10, groups=10)
+    world.die(world.send(replace(world.envelope(b"{}", inline=True), tenant_id="globex"), group="g-9"))
+    Arrivals(world, first=0.1)
+    count, (problem,) = erase(world, "globex")
+    assert (count, "could not be searched" in problem) == (0, True)
+
+
+def test_old_messages_that_sqs_moved_are_not_mistaken_for_the_arrivals_beside_them(world):
+    for _ in range(25):
+        world.moved_by_sqs(world.send())
+    Arrivals(world, first=0.1, moved_by_sqs=True)
+    assert erase(world) == (25, [])
+
+
 def test_on_a_quiet_queue_a_stale_count_of_held_messages_does_not_fail_an_erasure(world):
     world.dead(5)
     Arrivals(world, first=math.inf, count=0, held=3)
