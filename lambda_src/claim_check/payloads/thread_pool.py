@@ -1,4 +1,4 @@
-"""A thread pool that still works after the main thread has ended, so that a program can publish while it exits."""
+"""A thread pool that still works after the main thread has ended, so that an exiting program can publish and read."""
 
 from __future__ import annotations
 

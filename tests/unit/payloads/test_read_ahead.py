@@ -1,5 +1,7 @@
 """A reader gets a range's pieces as they arrive, and learns of a range that fails."""
 
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from queue import SimpleQueue
@@ -58,3 +60,27 @@ def test_closing_the_stream_fails_a_reader_that_is_waiting(body, stream):
         body.reads.get(timeout=10)
         stream.close()
         assert isinstance(reading.exception(timeout=10), Unavailable)
+
+
+READ_AT_EXIT = """
+import atexit, io, os, threading
+import claim_check
+
+def read():
+    from claim_check.payloads.ranges import RANGE_BYTES, ReadAhead
+
+    content = os.urandom(2 * RANGE_BYTES + 1)
+    open_range = lambda first, last: io.BytesIO(content[first : last + 1])
+    stream = ReadAhead(2 * RANGE_BYTES).of(io.BytesIO(content), len(content), open_range)
+    print(b"".join(iter(lambda: stream.read(RANGE_BYTES), b"")) == content)
+"""
+
+
+@pytest.mark.parametrize(
+    "ending",
+    ["atexit.register(read)", "threading.Thread(target=lambda: (threading.main_thread().join(), read())).start()"],
+    ids=["atexit", "thread"],
+)
+def test_ranges_can_be_read_after_the_main_thread_has_ended(ending):
+    done = subprocess.run([sys.executable, "-c", READ_AT_EXIT + ending], capture_output=True, text=True, check=True)
+    assert (done.stdout.strip(), done.stderr) == ("True", "")
