@@ -99,6 +99,17 @@ def test_a_hash_locked_file_is_installed_as_it_is_even_through_an_include(tmp_pa
     assert installed(file) == {"constructs": "2.0", **OURS}
 
 
+@pytest.mark.parametrize("setting", ["constraint-dependencies", "override-dependencies"])
+def test_uvs_constraints_and_overrides_apply_only_through_the_lock_file(wheelhouse, monkeypatch, setting) -> None:
+    monkeypatch.delenv("UV_CONFIG_FILE")  # it would hide the project's settings
+    settings = f'[tool.uv]\nno-index = true\n{setting} = ["codec>=1", "unused>=1", "tiny-dependency>=2"]\n'
+    project = write_files(Path.cwd(), {"pyproject.toml": pyproject("imaging", more=settings)})
+    uv_lock(project)
+    make_wheel(wheelhouse, "codec", version="2.0")
+    assert versions_in(bundle().path) == OURS
+    assert installed(project / "uv.lock") == {"imaging": "1.0", "codec": "1.0", **OURS}
+
+
 def test_paths_are_relative_to_the_requirements_file(tmp_path) -> None:
     links = "links"
     lines = f"-e .\n--find-links {links}\nlinked\n./vendor/private-1.0-py3-none-any.whl\n"
