@@ -1,4 +1,4 @@
-"""Publishes an inline payload and an S3 payload for each tenant and event type in its environment."""
+"""Publishes an inline payload and an S3 payload for each tenant, event type, and version in its environment."""
 
 import itertools
 import os
@@ -10,13 +10,16 @@ GROUP = "orders" if os.environ["CLAIM_CHECK_QUEUE_URL"].endswith(".fifo") else N
 
 
 def publish(request, _context):
-    kinds = itertools.product(os.environ["TENANTS"].split(), os.environ["EVENT_TYPES"].split(), ("inline", "S3"))
+    kinds = itertools.product(
+        *(os.environ[name].split() for name in ("TENANTS", "EVENT_TYPES", "VERSIONS")), ("inline", "S3")
+    )
     results = []
-    for tenant, event_type, place in kinds:
-        name = f"{request['round']}/{tenant}/{event_type}/{place}"
+    for tenant, event_type, version, place in kinds:
+        name = f"{request['round']}/{tenant}/{event_type}/{version}/{place}"
         event = Event.json(
             name,
             event_type=event_type,
+            event_version=int(version),
             tenant_id=tenant,
             message_id=name.replace("/", "-"),
             group_id=GROUP,
