@@ -14,12 +14,13 @@ pytestmark = pytest.mark.slow
 @pytest.fixture(params=["constraint-dependencies", "override-dependencies"])
 def install(request, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("UV_FIND_LINKS", str(tmp_path))
     monkeypatch.delenv("UV_CONFIG_FILE", raising=False)
     (tmp_path / "pyproject.toml").write_text(f'[tool.uv]\n{request.param} = ["server>=2"]\n')
 
     def install(line):
         (tmp_path / "server.lock").write_text(line)
-        options = ["--no-index", "--no-cache", "--find-links", ".", "--python", sys.executable, "--target", "installed"]
+        options = ["--no-index", "--no-cache", "--python", sys.executable, "--target", "installed"]
         install_locked(tmp_path / "server.lock", *options)
 
     return install
