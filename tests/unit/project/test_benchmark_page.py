@@ -120,3 +120,20 @@ def test_the_single_core_figure_is_omitted_with_a_note_if_cpu_pinning_is_unavail
     figures = list(peers._cpu_times({}))
     assert ["one core" in figure.name for figure in figures] == [False, False]
     assert "one core is left out" in figures[0].how
+
+
+@pytest.mark.parametrize(
+    "description, expected",
+    [
+        ("model name\t: Chip 9\nflags\t: avx2 sha_ni\n", "(Chip 9, with SHA instructions)"),
+        ("model name\t: Chip 1\nflags\t: avx2\n", "(Chip 1, without SHA instructions)"),
+        ("Features\t: aes sha1 sha2\n", ", with SHA instructions)"),
+        (None, "SHA instructions unknown)"),
+    ],
+)
+def test_the_page_names_the_processor(run, tmp_path, monkeypatch, description, expected) -> None:
+    monkeypatch.setattr(page, "CPU_INFO", tmp_path / "cpuinfo")
+    if description:
+        page.CPU_INFO.write_text(description)
+    run(lambda _: [MET])
+    assert expected in (tmp_path / "benchmarks.md").read_text(encoding="utf-8")
