@@ -16,6 +16,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from claim_check.aws.failures import code_of
 from claim_check.settings import KeyFilter
 from claim_check_ops import aws
+from claim_check_ops.suggestions import suggest_aws
 
 if TYPE_CHECKING:
     from claim_check.settings import DropLocation
@@ -91,7 +92,7 @@ def _faults_of_bucket(
     unserved = [one for one in locations if not any(rule.is_enabled and rule.selects(one) for rule in rules)]
     for rule in rules:
         if selected := list(filter(rule.selects, unserved)):
-            command = shlex.join(["aws", "events", "enable-rule", "--name", rule.name])
+            command = suggest_aws(f"aws events enable-rule --name {shlex.quote(rule.name)}")
             yield RouteFault(f"{_files(selected)} don't arrive: their EventBridge rule is disabled", command)
     if without_rule := [one for one in unserved if not any(rule.selects(one) for rule in rules)]:
         yield RouteFault(

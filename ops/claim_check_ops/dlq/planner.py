@@ -18,6 +18,7 @@ from claim_check_ops.dlq import uploads
 from claim_check_ops.events.lookup import is_given_up
 from claim_check_ops.events.republishing import NEW_IDENTITY
 from claim_check_ops.former_retention import former_retention
+from claim_check_ops.suggestions import suggest
 
 if TYPE_CHECKING:
     from claim_check_ops.dlq.queue import DeadLetterQueue
@@ -258,7 +259,7 @@ class RedrivePlanner:
     def _only_if_named(self, message: DeadLetteredMessage, destination: Queue | None) -> Planned:
         if message.ids & self._named_ids:
             return Planned(message, "send", destination, ROW_EXPIRED, MAY_BE_REPEATED)
-        text = f"{MAY_BE_REPEATED}. Once none of its data is in your tables, run `claim-check dlq redrive --id ID`"
+        text = f"{MAY_BE_REPEATED}. Once none of its data is in your tables, run `{suggest('dlq redrive --id ID')}`"
         return Planned(message, "stay", destination, ROW_EXPIRED, text, must_be_named=True)
 
     def _problem(

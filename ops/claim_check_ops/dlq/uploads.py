@@ -11,6 +11,7 @@ from claim_check.foreign.file_rows import KnownFile, read_files
 from claim_check.foreign.repeated_uploads import ABANDONED, NOT_CURRENT, why_not_replaced
 from claim_check.messages.envelope import PinnedClaim
 from claim_check_ops.dlq.replacement_message import dropped_original
+from claim_check_ops.suggestions import suggest
 
 if TYPE_CHECKING:
     from claim_check.settings import ConsumerSettings, OncePer
@@ -42,12 +43,6 @@ class Verdict(NamedTuple):
 
 _SUPERSEDED: Final = Verdict("done", SUPERSEDED, "a newer upload has taken its place, so it is safe to delete")
 _TAKES_OVER: Final = Verdict("send", CONTINUES, "it takes the place of the unfinished file of its name")
-_NOT_RECEIVED: Final = Verdict(
-    "stay",
-    NEWER_UPLOAD,
-    "its file has been overwritten, and the newer upload has not taken its place yet; if that persists, run "
-    "`claim-check catch-up`",
-)
 _ADDS_ROWS: Final = "adds the older file's rows to the newer one's"
 _STATE_IT: Final = 'pass once_per="upload" to load_from'
 
@@ -157,7 +152,7 @@ def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Ver
     return Verdict(
         "stay",
         NEWER_UPLOAD,
-        f"{text} run `claim-check dlq redrive --id ID`, which {_ADDS_ROWS}. For all such files, {_STATE_IT}",
+        f"{text} run `{suggest('dlq redrive --id ID')}`, which {_ADDS_ROWS}. For all such files, {_STATE_IT}",
         if_named=f"a {described(current)}. Sending this one {_ADDS_ROWS}",
     )
 
@@ -187,7 +182,7 @@ def _by_name(message: DeadLetteredMessage, current: KnownFile | None, *, is_over
     if not isinstance(message.claim, PinnedClaim):  # its payload came from `dlq replace`
         return None
     if is_overwritten:
-        return _SUPERSEDED if row is not None and row.state == "COMPLETED" else _NOT_RECEIVED
+        return _SUPERSEDED if row is not None and row.state == "COMPLETED" else _not_received()
     if row is None or not message.is_conflict:
         return _if_abandoned(message)
     was_attempted = message.dead_lettered is not None and message.dead_lettered.attempts > 0
@@ -201,3 +196,8 @@ def _if_abandoned(message: DeadLetteredMessage) -> Verdict | None:
     if message.row is None or not is_abandoned_load(message.row):
         return None
     return Verdict("stay", LOAD_GIVEN_UP, ABANDONED, if_named=ABANDONED)
+
+
+def _not_received() -> Verdict:
+    text = "its file has been overwritten, and the newer upload has not taken its place yet"
+    return Verdict("stay", NEWER_UPLOAD, f"{text}; if that persists, run `{suggest('catch-up')}`")

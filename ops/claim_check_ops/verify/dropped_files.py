@@ -12,6 +12,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check_ops.aws import get_queue
 from claim_check_ops.file_routes import RouteFault, route_faults
 from claim_check_ops.inventory import Deployment
+from claim_check_ops.suggestions import suggest
 from claim_check_ops.verify.checks import ERRORS, Check, error_text, without_accounts
 
 
@@ -49,6 +50,6 @@ def _not_tested(settings: ConsumerSettings, faults: Sequence[RouteFault]) -> Ite
     buckets = ", ".join(dict.fromkeys(f"s3://{location.bucket}" for location in settings.load_from))
     yield (
         f"the route from {buckets} to the queue, because your handler would load a test file. To test it, upload a "
-        "file and run `claim-check find --id NAME`"
+        f"file and run `{suggest('find --id NAME')}`"
     )
     yield from (fault.text for fault in faults if not fault.is_certain)

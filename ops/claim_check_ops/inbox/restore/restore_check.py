@@ -17,6 +17,7 @@ from claim_check_ops.inbox.restore.former import InboxComparison
 from claim_check_ops.inbox.restore.outbox_check import compare_with_outboxes
 from claim_check_ops.inbox.restore.recovery import copy_records
 from claim_check_ops.inbox.restore.same_inbox import sameness
+from claim_check_ops.suggestions import suggest
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
@@ -121,6 +122,6 @@ def restore_records(records: Sequence[InboxRow], events: KeptMessages, *, dry_ru
         return True
     too_late = copy_records(records, events.inbox)
     terminal.echo(f"Copied {counted(len(records) - len(too_late), 'record')} {kinds} to the live inbox.", err=True)
-    reason = "it has just arrived again, and may have been processed. Fix: check it with `claim-check find`"
+    reason = f"it has just arrived again, and may have been processed. Fix: check it with `{suggest('find')}`"
     name_events("could not be recorded:", [(row, reason) for row in too_late])
     return not too_late

@@ -1,0 +1,68 @@
+"""Lets ``claim-check local deploy`` use the emulator and the options of a ``local up`` in another process."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Final
+
+from claim_check_ops.local.embedded_aws import EmbeddedAws
+from claim_check_ops.local.installation import EmbeddedAwsError
+from claim_check_ops.local.isolation import proxy_exceptions
+from claim_check_ops.local.running import NotRunning, adopt
+from claim_check_ops.local.target import Target
+
+_FILE: Final = "deploy-options.json"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeployOptions:
+    """How ``local up`` deployed the app. ``project`` is an absolute path."""
+
+    project: str
+    context: dict[str, str]
+    enforce_iam: bool
+
+    def save(self, aws: EmbeddedAws) -> None:
+        """Write the options to the emulator's folder, which also marks the end of its startup."""
+        unfinished = aws.folder / f"{_FILE}.new"
+        unfinished.write_text(json.dumps(asdict(self)), encoding="utf-8")
+        unfinished.replace(aws.folder / _FILE)
+
+
+class RunningAws(EmbeddedAws):
+    """The emulator that another process runs for this folder, as far as a deployment needs it.
+
+    Raises:
+        EmbeddedAwsError: No emulator is running, or it can't take a deployment.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._variables: dict[str, str] = {}
+        try:
+            adopt(self._variables)
+        except NotRunning as error:
+            raise EmbeddedAwsError(
+                f"No emulator was started in {Path.cwd()}. Fix: run `claim-check local up`, which also deploys your app"
+            ) from error
+        if "CDK_HOME" not in self._variables or not (self.folder / _FILE).exists():
+            raise EmbeddedAwsError(
+                "The emulator is still starting, or a version before 0.14 started it. "
+                'Fix: wait until `claim-check local up` prints "Deployed". If it already has, restart it'
+            )
+        self.options: Final = DeployOptions(**json.loads((self.folder / _FILE).read_bytes()))
+        if self.options.enforce_iam:
+            raise EmbeddedAwsError(
+                "With --enforce-iam, the emulator can deny allowed calls after a stack update. "
+                "Fix: press Ctrl-C where `claim-check local up` is running, and run that command again"
+            )
+        self._target = Target(self._variables["CDK_DEFAULT_ACCOUNT"], self._variables["CDK_DEFAULT_REGION"])
+
+    @property
+    def folder(self) -> Path:
+        """The emulator's temporary folder."""
+        return Path(self._variables["CDK_HOME"]).parent
+
+    def _environment_for(self, inherited: Mapping[str, str]) -> dict[str, str]:
+        return self._variables | proxy_exceptions(inherited)
