@@ -25,7 +25,7 @@ from claim_check.aws.failures import code_of
 from claim_check.aws.session import config_for, shared
 from claim_check.errors import InvalidSetting
 from claim_check_ops import aws, terminal
-from claim_check_ops.inventory import Deployment, DeploymentNotFound, Inventory
+from claim_check_ops.inventory import DeployedFunction, DeploymentNotFound, Inventory
 
 PATIENCE_SECONDS: Final = 5.0
 """How long to wait for a message to be received before checking its function. Most are received sooner."""
@@ -64,7 +64,7 @@ def reading_settings_of(name: str) -> Iterator[None]:
         raise InvalidSetting(f"{name} has invalid settings: {error}") from error
 
 
-def as_invoked(function: Deployment) -> Deployment:
+def as_invoked(function: DeployedFunction) -> DeployedFunction:
     """Name a function by the alias or version that its queue invokes, which may not run its latest code.
 
     The function is returned unchanged if it has no such mapping, or if mappings can't be listed.
@@ -85,7 +85,7 @@ class StartCheck:
     An error is reported only when it occurs a second time, because it may be transient. A timeout is reported at once.
     """
 
-    def __init__(self, find: Callable[[], Deployment | None]) -> None:
+    def __init__(self, find: Callable[[], DeployedFunction | None]) -> None:
         """Prepare to check whether a consumer's Lambda function can start. The check doesn't begin until `poll`.
 
         ``find`` is called once, to look up the Lambda function when the check begins. It returns None if the consumer
@@ -123,7 +123,7 @@ class StartCheck:
         self._attempt.start()
 
     @cached_property
-    def _function(self) -> Deployment | None:
+    def _function(self) -> DeployedFunction | None:
         try:
             return self._find()
         except DeploymentNotFound:
@@ -135,7 +135,7 @@ class StartCheck:
         patient = Config(read_timeout=_READ_SECONDS, retries={"total_max_attempts": 1})
         return shared().session.client("lambda", config=config_for("lambda").merge(patient))
 
-    def _check(self, function: Deployment, lambda_: Any) -> None:
+    def _check(self, function: DeployedFunction, lambda_: Any) -> None:
         reason = None
         with suppress(ClientError, BotoCoreError):  # throttling or an outage; try again on a later poll
             reason = self._invoke(function, lambda_) if self._may_invoke else self._search_log(function)
@@ -143,7 +143,7 @@ class StartCheck:
             self._failure = f"Function {function.name} cannot start: {reason}"
         self._due = time.monotonic() + RETRY_SECONDS
 
-    def _invoke(self, function: Deployment, lambda_: Any) -> str | None:
+    def _invoke(self, function: DeployedFunction, lambda_: Any) -> str | None:
         try:
             response = lambda_.invoke(FunctionName=function.name, Payload=_EMPTY_BATCH)
         except ClientError as error:
@@ -165,7 +165,7 @@ class StartCheck:
         self._failed_once = True
         return reason if failed_before else None
 
-    def _search_log(self, function: Deployment) -> str | None:
+    def _search_log(self, function: DeployedFunction) -> str | None:
         try:
             records = _logged(function, since=self._since)
         except ClientError as error:
@@ -186,7 +186,7 @@ class StartCheck:
         return None
 
 
-def _logged(function: Deployment, *, since: float) -> list[dict[str, Any]]:
+def _logged(function: DeployedFunction, *, since: float) -> list[dict[str, Any]]:
     """Return the errors and initialization reports from a function's JSON logs."""
     pages = (
         aws.client("logs")

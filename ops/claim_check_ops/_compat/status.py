@@ -19,7 +19,7 @@ from claim_check.messages.delivery import queue_name
 from claim_check.settings import ConsumerSettings
 from claim_check_ops import aws, terminal
 from claim_check_ops.deployments import deployed
-from claim_check_ops.inventory import Deployment, current_inventory
+from claim_check_ops.inventory import DeployedFunction, current_inventory
 from claim_check_ops.status.checks import POLLING
 from claim_check_ops.status.collect import read_mappings
 from claim_check_ops.status.facts import MAX_ROWS
@@ -50,7 +50,7 @@ def add_consumers(document: Document, call: Call) -> None:
     document["consumers"] = [consumer for read in started if (consumer := read.result())]
 
 
-def _consumer(function: Deployment, mappings: Sequence[EventSourceMapping] | None, call: Call) -> Document:
+def _consumer(function: DeployedFunction, mappings: Sequence[EventSourceMapping] | None, call: Call) -> Document:
     settings = ConsumerSettings.from_environment(function.variables)
     with ParallelReads() as reads:
         queue = reads.start("queue", _queue, settings.queue_url)

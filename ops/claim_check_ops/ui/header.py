@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from botocore.exceptions import BotoCoreError
 
 from claim_check_ops.account_label import account_label
-from claim_check_ops.inventory import Deployment, current_inventory
+from claim_check_ops.inventory import DeployedFunction, current_inventory
 from claim_check_ops.ui.addresses import function_name
 
 
@@ -26,7 +26,7 @@ class Header:
             self._remember()
 
     def _remember(self) -> None:
-        functions = [Deployment(None, os.environ), *current_inventory().already_read()]
+        functions = [DeployedFunction(None, os.environ), *current_inventory().already_read()]
         queues = {one.deployed_name: one.queue_url for one in functions if one.is_consumer and one.queue_url}
         roles = {one.deployed_name: one.role for one in functions if one.role}  # an outbox has no queue of its own
         self._addresses = self._addresses | roles | queues  # a new dict, because other requests may be reading it

@@ -16,7 +16,7 @@ from claim_check_ops.terminal import iso
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
-    from claim_check_ops.inventory import Deployment
+    from claim_check_ops.inventory import DeployedFunction
 
 _PAGES: Final = 10
 _MARGIN_SECONDS: Final = 60
@@ -31,7 +31,7 @@ class LogLine(NamedTuple):
     text: str = ""
 
 
-def log_lines(function: Deployment, row: InboxRow) -> Iterator[LogLine]:
+def log_lines(function: DeployedFunction, row: InboxRow) -> Iterator[LogLine]:
     """Yield each log line about an inbox row's message.
 
     If the logs can't be read, yield an entry that explains why.

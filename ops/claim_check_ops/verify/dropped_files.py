@@ -11,12 +11,12 @@ from claim_check.aws.session import shared
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.aws import get_queue
 from claim_check_ops.file_routes import RouteFault, route_faults
-from claim_check_ops.inventory import Deployment
+from claim_check_ops.inventory import DeployedFunction
 from claim_check_ops.suggestions import suggest
 from claim_check_ops.verify.checks import ERRORS, Check, error_text, without_accounts
 
 
-def inspect_route(function: Deployment) -> tuple[list[Check], list[str]]:
+def inspect_route(function: DeployedFunction) -> tuple[list[Check], list[str]]:
     """Check the configuration that delivers notifications of uploaded files from S3 to a consumer's queue.
 
     Returns a failing check for each definite misconfiguration, and a list of what wasn't tested. Both lists are empty

@@ -12,7 +12,7 @@ from claim_check.errors import InvalidEvent
 from claim_check.messages.event import Event
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.deployments import deployed
-from claim_check_ops.inventory import Deployment, current_inventory, unreadable, why_unreadable
+from claim_check_ops.inventory import DeployedFunction, current_inventory, unreadable, why_unreadable
 from claim_check_ops.verify.checks import NotTested
 from claim_check_ops.verify.consumers import ConsumerTest
 from claim_check_ops.verify.events import accepted_event, fields_matching
@@ -102,7 +102,7 @@ class Routes:
         return ConsumerTest(function)
 
     @cached_property
-    def _consumers(self) -> dict[str, Deployment]:
+    def _consumers(self) -> dict[str, DeployedFunction]:
         """The function or worker of every deployed consumer, keyed by `_queue_id`."""
         consumers = [functions[0] for kind, functions in deployed(current_inventory(), {}) if kind is ConsumerSettings]
         return {

@@ -14,10 +14,10 @@ from claim_check_ops.deployments import (
     database_url,
     deployed,
     ingest_settings,
-    producer_settings,
     relay_settings,
 )
 from claim_check_ops.inventory import DeploymentNotFound, Inventory
+from claim_check_ops.producer_lookup import producer_settings
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
 
 Deploy = Callable[..., None]

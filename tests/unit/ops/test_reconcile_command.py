@@ -20,9 +20,9 @@ from claim_check.settings import ReconcilerSettings, RelaySettings
 from claim_check_ops import aws
 from claim_check_ops import reconcile as command_module
 from claim_check_ops.cli import app
-from claim_check_ops.deployments import reconciler_settings
 from claim_check_ops.inventory import DeploymentNotFound, Inventory
 from claim_check_ops.reconcile import CheckpointFile
+from claim_check_ops.reconciler_lookup import reconciler_settings
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.reconciliation_world import BUCKET, DAY, ReconciliationFakes, key_of

@@ -16,7 +16,7 @@ from claim_check.tables import dead_letter_key
 from claim_check.testing.faults import Crash
 from claim_check_ops.erase.erasure import Erasure
 from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.inventory import Deployment
+from claim_check_ops.inventory import DeployedFunction
 from claim_check_ops.status.checks import blocked_groups
 from tests.support import rejections
 from tests.support.blocking_pipeline import BlockingPipeline
@@ -158,7 +158,7 @@ def erase(pipeline, monkeypatch, tenant, *ids):
     monkeypatch.setattr("claim_check_ops.erase.erasure.inbox_table", lambda _: pipeline.inbox)
     monkeypatch.setattr(Erasure, "_announce_scans", lambda _: None)
     report = ErasureReport(tenant_id=tenant, dry_run=False)
-    erasure = Erasure(report, ids, [Deployment(None, pipeline.variables)], other_functions=None)
+    erasure = Erasure(report, ids, [DeployedFunction(None, pipeline.variables)], other_functions=None)
     for name, numbers in erasure.stores():
         if name.startswith("payloads"):
             break

@@ -15,7 +15,7 @@ from claim_check.publish.producer import Producer
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.states.settings import StateSettings
 from claim_check_ops.cli import app
-from claim_check_ops.inventory import Deployment, Inventory
+from claim_check_ops.inventory import DeployedFunction, Inventory
 from tests.support.harness import BUCKET, CONSUMER, Fakes
 
 WHO = ["--tenant", "t-1", "--type", "DocumentUploaded"]
@@ -39,7 +39,7 @@ def consumer_function(name, queue_url):
     variables = ConsumerSettings.to_environment(
         consumer=name, bucket=BUCKET, queue_url=queue_url, inbox_table=f"{name}-inbox", inbox_ttl_seconds=60
     )
-    return Deployment(f"{name}-function", variables)
+    return DeployedFunction(f"{name}-function", variables)
 
 
 def producer_variables(queue_url):
@@ -55,7 +55,7 @@ class Command:
         self.functions = [
             consumer_function("other", "https://sqs/0/other"),
             consumer_function(CONSUMER, QUEUE),
-            Deployment("producer-function", producer_variables(QUEUE)),
+            DeployedFunction("producer-function", producer_variables(QUEUE)),
         ]
         runtime = self.world.clock.runtime()
         writer = PayloadWriter(self.world.objects, bucket=BUCKET, before_send_seconds=60, runtime=runtime)

@@ -9,7 +9,7 @@ import pytest
 from botocore.stub import Stubber
 
 from claim_check_ops import start_check
-from claim_check_ops.inventory import Deployment, DeploymentNotFound
+from claim_check_ops.inventory import DeployedFunction, DeploymentNotFound
 from claim_check_ops.start_check import CannotStart, StartCheck
 
 DENIED = ("AccessDeniedException", 403)
@@ -57,7 +57,7 @@ def reason(monkeypatch):
                 logs.add_client_error("filter_log_events", records[0])
             else:
                 logs.add_response("filter_log_events", {"events": [{"message": json.dumps(one)} for one in records]})
-        check = StartCheck(lambda: Deployment("orders", {}))
+        check = StartCheck(lambda: DeployedFunction("orders", {}))
         with lambda_, logs:
             for _ in (*invocations, *searches):
                 check.poll()

@@ -21,7 +21,7 @@ from claim_check.testing.clock import START
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check_ops import aws
 from claim_check_ops.events import lookup
-from claim_check_ops.inventory import Deployment
+from claim_check_ops.inventory import DeployedFunction
 from claim_check_ops.status.checks import active_alarms
 from claim_check_ops.status.collect import read_alarms, read_component, unread_queues
 from claim_check_ops.status.model import Component, Finding
@@ -61,7 +61,7 @@ def seen(
 ) -> Component:
     services = Services(FakeSqs(queues or {}, missing=missing), FakeCloudWatch(metrics))
     services.functions.mappings = list(polling)
-    functions = [Deployment(function, VARIABLES | (variables or {}))]
+    functions = [DeployedFunction(function, VARIABLES | (variables or {}))]
     with patch.object(wiring, "inbox_table", lambda _: reader(*rows)):
         (found,) = read_component(ConsumerSettings, functions, services.region(**how))
     return found
@@ -224,7 +224,7 @@ def test_status_reports_the_dead_lettered_messages_of_an_s3_ingest() -> None:
         apply_delete="a:c",
     )
     region = Services(FakeSqs({DLQ: VISIBLE})).region()
-    (found,) = read_component(IngestSettings, [Deployment("function", variables)], region)
+    (found,) = read_component(IngestSettings, [DeployedFunction("function", variables)], region)
     assert (str(found), problems(found)) == ("! ingest     inventory", ["dead-lettered messages: 1"])
     assert found.findings[0].command == "claim-check dlq list --function function"
 
@@ -239,7 +239,7 @@ def test_failed_and_late_outbox_rows_are_problems(monkeypatch: pytest.MonkeyPatc
     def found(*polling: str) -> Component:
         services = Services()
         services.functions.mappings = list(polling)
-        functions = [Deployment("sweep", variables), Deployment("function", variables)]
+        functions = [DeployedFunction("sweep", variables), DeployedFunction("function", variables)]
         return read_component(RelaySettings, functions, services.region())[0]
 
     def stage(key: str, state: OutboxState, age: float) -> None:
@@ -294,7 +294,7 @@ def test_status_reports_a_problem_when_a_webhook_endpoint_keeps_failing(monkeypa
     ]
     monkeypatch.setattr(DynamoDbEndpoints, "every", lambda _: known)
     monkeypatch.setattr(aws, "client", lambda _: None)
-    functions = [Deployment("function", WebhookSettings.to_environment(table="t", secret="arn"))]
+    functions = [DeployedFunction("function", WebhookSettings.to_environment(table="t", secret="arn"))]
     found = read_component(WebhookSettings, functions, Services().region())
     assert [(one.name, problems(one)) for one in found] == [
         ("t-1/down", ["5 deliveries in a row failed, the last one with 503"]),
@@ -442,7 +442,7 @@ def test_stopped_worker_finding_suggests_reading_logs_or_starting_a_worker(monke
     monkeypatch.setattr(wiring, "inbox_table", lambda _: reader())
     metrics = FakeCloudWatch({("documents", "ApproximateNumberOfMessagesVisible"): [1] * 6})
     variables = VARIABLES | {"CLAIM_CHECK_SERVICE": "Shop/scans"}
-    deployment = Deployment(None, variables, log_group=log_group, worker="Shop/scans")
+    deployment = DeployedFunction(None, variables, log_group=log_group, worker="Shop/scans")
     (found,) = read_component(ConsumerSettings, [deployment], Services(FakeSqs({QUEUE: VISIBLE}), metrics).region())
     assert [finding.command for finding in found.findings] == [command]
 

@@ -14,7 +14,7 @@ from claim_check.messages.delivery import Delivery
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
 from claim_check_ops.dlq.queue import DeadLetterQueue
-from claim_check_ops.inventory import Deployment
+from claim_check_ops.inventory import DeployedFunction
 from claim_check_ops.verify import command
 from claim_check_ops.verify.checks import Check, Steps
 from claim_check_ops.verify.consumers import ConsumerTest
@@ -38,7 +38,7 @@ def test_interrupted_verify_still_cleans_up(number: signal.Signals, monkeypatch:
         def clean_up(self, left: list[str]) -> None:
             left.append("asked to clean up")
 
-    monkeypatch.setattr(command, "deployed_in", lambda *_: [(ConsumerSettings, Deployment("orders", {}))])
+    monkeypatch.setattr(command, "deployed_in", lambda *_: [(ConsumerSettings, DeployedFunction("orders", {}))])
     monkeypatch.setattr(command, "subscriptions_in", lambda _: [])
     monkeypatch.setattr(command, "ConsumerTest", Interrupted)
     monkeypatch.setattr(

@@ -1,0 +1,111 @@
+"""Merges the settings for publishing to a pipeline from its functions, its stack's output, and the CLI's options."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from claim_check.settings import (
+    PRODUCER_OUTPUT,
+    ProducerSettings,
+)
+from claim_check_ops.deployments import (
+    CONSUMER_VARIABLE,
+    PIPELINE,
+    SERVICE_VARIABLE,
+    find_functions,
+    one_name,
+    only_function,
+)
+from claim_check_ops.inventory import (
+    DeployedFunction,
+    DeploymentNotFound,
+    Inventory,
+)
+
+DEFAULT_BEFORE_SEND_SECONDS: Final = 3600
+"""The ``before_send`` to use if the pipeline's value can't be looked up.
+
+A value that's too low is safe, but can store a payload again when its event is republished.
+"""
+
+
+_INLINE: Final = ProducerSettings.variable("inline")
+
+_PUBLISHING_ONLY: Final = frozenset(
+    map(ProducerSettings.variable, ("inline", "inline_limit_bytes", "fair_queues", "before_send_seconds"))
+)
+"""The variables that a pipeline gives its producers, but not its consumer."""
+
+
+def producer_settings(
+    inventory: Inventory,
+    environment: Mapping[str, str],
+    *,
+    function: str | None = None,
+    queue_url: str | None = None,
+    bucket: str | None = None,
+    wire_format: str | None = None,
+    pipeline: str | None = None,
+) -> ProducerSettings:
+    """Return the settings for publishing to a pipeline. Passing ``queue_url`` and ``bucket`` skips the lookup."""
+    name = one_name(pipeline=pipeline, queue_url=queue_url)
+    if function is None and queue_url is not None and bucket is not None:
+        variables = dict(environment)
+    else:
+        members = find_functions(inventory, PIPELINE, environment, function=function, name=name)
+        variables = _publishing_variables(inventory, members, is_named=function is not None)
+    defaults = ProducerSettings.to_environment(before_send_seconds=DEFAULT_BEFORE_SEND_SECONDS)
+    options = ProducerSettings.to_environment(queue_url=queue_url, bucket=bucket, wire_format=wire_format)
+    return ProducerSettings.from_environment(defaults | variables | options)
+
+
+def _publishing_variables(inventory: Inventory, members: list[DeployedFunction], *, is_named: bool) -> dict[str, str]:
+    """Return the variables of one of a pipeline's functions, with the publishing settings from `producer_output`.
+
+    A producer without a known consumer, such as one that was named or publishes to a topic, keeps its own settings.
+    """
+    chosen = only_function(PIPELINE, members)
+    variables = dict(chosen.variables)
+    if chosen.deployed_name is None:
+        return variables
+    consumers = [member for member in members if member.is_consumer]
+    try:
+        if not consumers and not is_named:
+            consumers = [worker for worker in inventory.workers() if worker.queue_url == chosen.queue_url]
+        service = consumers[0].variables.get(SERVICE_VARIABLE) if consumers else None
+        output = producer_output(inventory, service, variables[PIPELINE.name])
+    except DeploymentNotFound as error:
+        if not variables.keys() >= _PUBLISHING_ONLY:
+            inventory.report_left_out(
+                f"Warning: The pipeline's inline, inline_limit, fair_queues, and before_send may be ignored. {error}"
+            )
+        return variables
+    if variables.get(_INLINE) == "never":  # keep payloads out of messages if either source asks for it
+        output.pop(_INLINE, None)
+    return output | variables | {name: value for name, value in output.items() if name in _PUBLISHING_ONLY}
+
+
+def producer_output(inventory: Inventory, service: str | None, queue_url: str) -> dict[str, str]:
+    """Return the variables for publishing to a consumer's queue, from the output that `Producer.from_stack` reads.
+
+    The result is empty for a consumer that wasn't deployed by the constructs.
+
+    Raises:
+        DeploymentNotFound: The stacks can't be read, or ``service`` includes a stack but there is no such output.
+    """
+    if service is None:
+        return {}
+    stack, has_stack, _ = service.partition("/")  # with claim-check:compatibility, the name has no stack
+    for searched in (stack, None) if has_stack else (None,):  # a template can be deployed under another name
+        outputs = [one for one in inventory.producer_outputs(searched) if one.get(PIPELINE.name) == queue_url]
+        if outputs:
+            # An app can add outputs for its other producers. The pipeline's own output also names the consumer, and
+            # always has the default wire format.
+            own = max(outputs, key=lambda output: CONSUMER_VARIABLE in output)
+            return {name: value for name, value in own.items() if name != ProducerSettings.variable("wire_format")}
+    if has_stack:
+        raise DeploymentNotFound(
+            f"No stack has a {PRODUCER_OUTPUT} output for {service}. Fix: deploy the pipeline with that output"
+        )
+    return {}
