@@ -99,6 +99,13 @@ def test_status_shows_an_approximate_error_count_when_there_are_too_many_inbox_r
     ]
 
 
+@pytest.mark.parametrize("dead, deleted", [(5, 0), (5, MAX_ROWS - 2), (MAX_ROWS, 0)])
+def test_an_old_incident_is_not_blamed_for_dead_letters_whose_rows_were_not_read(command, dead, deleted):
+    old = dead_rows(deleted, "a", last_code="Deleted") + dead_rows(1200 - deleted, "b", last_code="OldIncident")
+    new = dead_rows(dead, "c", **KEY_ERROR)
+    assert findings(command, *old, *new, dead=dead) == [f"dead-lettered messages: {dead}", "claim-check dlq list"]
+
+
 def test_cause_counts_are_extrapolated_from_a_sample_to_the_whole_queue(command):
     sample = [
         *dead_rows(600, "a", last_code="A"),
