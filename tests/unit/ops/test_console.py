@@ -1,6 +1,7 @@
 """The pages of ``claim-check ui`` on fakes. `tests/incidents/test_screens.py` uses them in a browser."""
 
 import html
+import json
 import re
 import shlex
 import subprocess
@@ -523,3 +524,19 @@ def test_a_message_that_sqs_moved_is_dated_by_its_last_attempt(console):
     newest_first = text(console.get("/dead-letters"))
     assert newest_first.index(moved.envelope.message_id) < newest_first.index(between.envelope.message_id)
     assert "Last attempt" in text(console.get("/message", id=moved.sqs_message_id))
+
+
+@pytest.mark.parametrize("address, status", [("/", 200), ("/consumer", 200), ("/dead-letters", 200), ("/gone", 404)])
+def test_whichever_page_is_opened_first_names_the_account(console, address, status):
+    account = status_world.QUEUE.split("/")[-2]
+    assert f'id="location">Account {account}, Region ' in console.get(address, status=status)
+
+
+@pytest.mark.parametrize("version, shown", [(1, []), (2, ["2"])])
+def test_an_event_version_other_than_1_is_shown_by_the_console_and_dlq_show(console, version, shown):
+    console.world.dead(1)
+    (original,) = console.world.queue.messages(console.world.dlq_url)
+    identity = console.world.put_dead(json.dumps(json.loads(original.message.body) | {"eventVersion": version}))
+    facts = text(console.get("/message", id=identity)).partition("All fields")[0]
+    assert re.findall(r"Event version (\d)", facts) == shown
+    assert re.findall(r"event version +(\d)", console.command.run("dlq", "show", identity)[1]) == shown

@@ -107,6 +107,7 @@ def numbers_without_a_parser(command):
 def test_every_numeric_option_is_a_count_or_accepts_a_unit() -> None:
     counts = {
         "--batch-size",
+        "--event-version",
         "--limit",
         "--max-rows",
         "--max-failures",

@@ -196,3 +196,22 @@ def test_the_wire_format_option_overrides_the_pipelines_setting(command: Command
     command.run(note, *WHO)
     command.run(note, *WHO, "--wire-format", "extended-client")
     assert [settings.wire_format for settings in command.settings] == ["claim-check", "extended-client"]
+
+
+@pytest.mark.parametrize("options, version", [((), 1), (("--event-version", "2"), 2)])
+def test_every_file_is_sent_with_the_event_version(command, pdf, note, options, version):
+    assert command.run(pdf, note, *WHO, *options).exit_code == 0
+    assert [decode(one.message.body).event_version for one in command.world.queue.messages(STANDARD)] == [version] * 2
+
+
+@pytest.mark.parametrize("version", ["0", "1.5", str(10**30)])
+def test_an_invalid_event_version_sends_nothing(command, note, version):
+    assert command.run(note, *WHO, "--event-version", version).exit_code == 2
+    assert not command.world.queue.messages(STANDARD)
+
+
+def test_an_s3_address_is_rejected_with_a_pointer_to_load_from(command, note):
+    result = command.run(note, "s3://drops/acme/july.csv", *WHO)
+    assert result.exit_code == 2
+    assert "load_from" in result.stderr
+    assert not command.world.queue.messages(STANDARD)
