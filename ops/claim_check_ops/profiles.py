@@ -33,11 +33,6 @@ def chosen_account(profile: str | None, region: str | None, *, runs_handler: boo
     Raises:
         InvalidSetting: The profile doesn't exist, or a handler's own clients couldn't follow it.
     """
-
-    def name_profile(session: botocore.session.Session) -> None:
-        if profile:  # unlike AWS_PROFILE, this beats keys that have to stay exported
-            session.set_config_variable("profile", profile)
-
     with ExitStack() as changes:
         changes.callback(_restore_environment, dict(os.environ))
         changes.callback(_swap_boto3_session, _swap_boto3_session(None))
@@ -45,7 +40,10 @@ def chosen_account(profile: str | None, region: str | None, *, runs_handler: boo
             os.environ.update(AWS_REGION=region, AWS_DEFAULT_REGION=region)
         if profile:
             _export_profile(profile, runs_handler=runs_handler)
-        with new_session(name_profile):
+        hooks = []
+        if profile and exported_profile() is None:  # the keys had to stay, and only a profile named in code beats them
+            hooks.append(lambda session: session.set_config_variable("profile", profile))
+        with new_session(*hooks):
             yield
 
 

@@ -157,11 +157,31 @@ def test_commands_that_the_console_suggests_run_for_the_right_consumer(broken_sh
     with patch.dict("os.environ", broken_shop.aws.process_environment(), clear=True), serve(browser=False) as address:
         consumer = visit(f"{address}consumer?function={broken_shop.function('OrdersPipeline')}")
         pages = consumer + visit(link(consumer, r"message\?")) + visit(link(consumer, r"preview\?"))
+    assert pages.count('id="location">Account 000000000000, Region us-east-1<') == 3
     lines = {html.unescape(line) for line in re.findall(r'data-copy="([^"]*)"', pages)}
     assert {line.split()[2] for line in lines} == {"list", "show", "export", "redrive", "delete"}
     for line in lines:
         assert line.endswith(f" --consumer {ORDERS}")
-        run(broken_shop, line.replace("--go", "--dry-run"))
+        assert "--go" not in line
+        run(broken_shop, line)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        f"dlq redrive --consumer {ORDERS}",
+        f"dlq delete --id o-1 --consumer {ORDERS}",
+        f"dlq replace o-1 corrected.json --consumer {ORDERS}",
+        f"inbox rerun --before 2020-01-01 --consumer {ORDERS}",
+        f"inbox skip i-1 --consumer {INVOICES}",
+        "ingest reconcile --ingest Shop/files2",
+        "erase --tenant nobody",
+    ],
+)
+def test_a_preview_names_its_account_once_unless_it_prints_json(broken_shop, line):
+    Path("corrected.json").write_text('"fine"')
+    assert run_command(broken_shop.aws, *line.split()).stderr.count("In account 000000000000, Region us-east-1.") == 1
+    assert "In account" not in run_command(broken_shop.aws, *line.split(), "--json").stderr
 
 
 def test_every_command_in_the_runbook_runs(broken_shop):

@@ -1,6 +1,7 @@
 """``claim-check local up`` with stacks that name an account and a Region, or that are in a stage."""
 
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -58,6 +59,35 @@ def test_local_up_runs_a_stack_with_an_explicit_region_and_prints_a_cdk_warning_
     assert done.exit_code == 0, done.output
     assert "export AWS_REGION=eu-west-1" in done.stdout
     assert done.stderr.count(WARNING) == 1
+
+
+def test_local_deploy_updates_the_emulator_from_any_shell_and_saved_handlers_still_reload():
+    shell = os.environ | {"AWS_PROFILE": "production", "AWS_ENDPOINT_URL_CLOUDFORMATION": "http://127.0.0.1:1"}
+    handler = Path("invoices/handler.py")
+    working_handler = handler.read_text()
+
+    def deploy(source):
+        Path("app.py").write_text(source)
+        command = [sys.executable, "-m", "claim_check_ops", "local", "deploy"]
+        return subprocess.run(command, env=shell, capture_output=True, text=True, check=False)
+
+    def edit_and_deploy():
+        start = Path("app.py").read_text().removesuffix("app.synth()")
+        assert "lookups for a real account" in deploy(f"{start}stack.availability_zones; app.synth()").stderr
+        assert "ZeroDivisionError" in deploy("1 / 0").stderr
+        handler.write_text("import claim_check\ndef handle(message, tx): raise claim_check.PermanentError")
+        deployed = deploy(f"{start}cdk.CfnOutput(stack, 'Added', value='yes'); app.synth()")
+        assert "Invoices.Added = yes" in deployed.stdout, deployed.stderr
+        handler.write_text(working_handler)
+        send()
+
+    done = up(
+        "from invoices_stack import InvoicesStack",
+        f"stack = InvoicesStack(app, 'Invoices', {ENV})",
+        while_running=edit_and_deploy,
+    )
+    assert "deploy it:\n  claim-check local deploy\n" in done.stdout
+    assert json.loads(Path("cdk.context.json").read_text()) == SHARED_BUILDS
 
 
 def test_stacks_in_two_regions_are_rejected_with_the_fix():

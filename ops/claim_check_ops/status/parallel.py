@@ -10,6 +10,7 @@ from typing import Final, ParamSpec, Self, TypeVar
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError
+from claim_check_ops.aws import without_credentials
 from claim_check_ops.status.facts import FailedRead
 
 _Arguments = ParamSpec("_Arguments")
@@ -46,7 +47,7 @@ class ParallelReads:
             try:
                 return read(*args, **kwargs)
             except (ClaimCheckError, ClientError, BotoCoreError) as error:
-                self._errors[what] = str(error)
+                self._errors[what] = without_credentials(str(error))
                 return None
 
         self._started.append(what)
