@@ -8,7 +8,7 @@ from claim_check.aws.session import shared
 from claim_check_ops import terminal
 from claim_check_ops.running_command import running_command
 
-_ACCOUNT: Final = re.compile(r"[/:](\d{12})[/:]")
+_ACCOUNT: Final = re.compile(r"(?:/|::)(\d+)[/:]")
 
 
 def account_label(address: str) -> str:

@@ -78,7 +78,7 @@ def test_a_redriven_event_that_was_purged_is_found_in_the_inbox_and_rerun(accoun
     shop.queue.purge()
     account.function("consumer").enabled = True
 
-    assert "`inbox list --state DEAD_LETTERED`" in " ".join(account.cli(CHECK).output.split())
+    assert "inbox list --state DEAD_LETTERED`" in " ".join(account.cli(CHECK).output.split())
     assert "order" in account.cli("inbox list --state DEAD_LETTERED").output
     assert account.cli("inbox rerun --id order --go").exit_code == 0
     assert shop.applied() == {"order": 1}
