@@ -1,6 +1,7 @@
 """The pages of ``claim-check ui`` on fakes. `tests/incidents/test_screens.py` uses them in a browser."""
 
 import html
+import json
 import re
 import shlex
 import subprocess
@@ -28,7 +29,7 @@ from claim_check_ops.terminal import wrapped_command
 from claim_check_ops.ui import dead_letter_pages, formats, message_pages, outbox_pages, pages, receiver
 from claim_check_ops.ui.logs import LogLine
 from tests.support import status_world
-from tests.support.dlq_world import DlqWorld
+from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.fakes.outbox_table import FakeOutboxTable
 from tests.support.harness import documents
@@ -257,6 +258,16 @@ def test_a_long_fifo_group_is_named_and_the_result_counts_what_the_preview_misse
     console.redrive(console.get("/preview"))
     (run,) = console.receiver.redrives
     assert "could not receive about 15 more messages" in text(console.get("/progress", run=run))
+
+
+def test_the_command_for_a_failed_canary_has_no_go(console):
+    console.world = world = DlqWorld(fifo=True)
+    world.dead(2)
+    world.work_with = lambda: DlqWorld.work_with(world, broken, max_attempts=1)
+    console.redrive(console.get("/preview"))
+    (run,) = console.receiver.redrives
+    shown = text(console.get("/progress", run=run))
+    assert ("inbox rerun --id event-1" in shown, "--go" in shown) == (True, False)
 
 
 def test_closing_the_console_ends_a_read_and_releases_its_messages(console):
@@ -551,3 +562,19 @@ def test_a_message_that_sqs_moved_is_dated_by_its_last_attempt(console):
     newest_first = text(console.get("/dead-letters"))
     assert newest_first.index(moved.envelope.message_id) < newest_first.index(between.envelope.message_id)
     assert "Last attempt" in text(console.get("/message", id=moved.sqs_message_id))
+
+
+@pytest.mark.parametrize("address, status", [("/", 200), ("/consumer", 200), ("/dead-letters", 200), ("/gone", 404)])
+def test_whichever_page_is_opened_first_names_the_account(console, address, status):
+    account = status_world.QUEUE.split("/")[-2]
+    assert f'id="location">Account {account}, Region ' in console.get(address, status=status)
+
+
+@pytest.mark.parametrize("version, shown", [(1, []), (2, ["2"])])
+def test_an_event_version_other_than_1_is_shown_by_the_console_and_dlq_show(console, version, shown):
+    console.world.dead(1)
+    (original,) = console.world.queue.messages(console.world.dlq_url)
+    identity = console.world.put_dead(json.dumps(json.loads(original.message.body) | {"eventVersion": version}))
+    facts = text(console.get("/message", id=identity)).partition("All fields")[0]
+    assert re.findall(r"Event version (\d)", facts) == shown
+    assert re.findall(r"event version +(\d)", console.command.run("dlq", "show", identity)[1]) == shown
