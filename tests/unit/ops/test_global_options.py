@@ -215,3 +215,12 @@ def test_a_preview_takes_its_account_from_the_queues_url(aws, options, lines):
     done = run(f"catch-up {options}", **VARIABLES | queue)
     assert [line for line in done.stderr.splitlines() if line.startswith("In account")] == lines
     assert "sts" not in {request.service for request in aws.requests}
+
+
+def test_debug_shows_the_requests_that_usually_bypass_botocore(aws):
+    Path("inline.json").write_text("{}")
+    aws.respond = lambda _: (400, {}, b'{"__type": "AccessDenied"}')
+    command = [sys.executable, "-m", "claim_check_ops", "--debug", *SEND.replace("file.txt", "inline.json").split()]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)  # here, moto may turn the bypass off
+    assert {request.service for request in aws.requests} == {"sqs"}
+    assert len(debug_lines(done)) == len(aws.requests)
