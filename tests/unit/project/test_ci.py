@@ -3,6 +3,7 @@
 import os
 import platform
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -13,7 +14,9 @@ import pytest
 from tests.support.pages import ROOT
 
 FIND_PYTHON = ".build/venv-lambda/.created"
-TEST_ON_IT = f"test PYTHON=.build/venv-lambda/bin/python VENV=.build/venv-{platform.python_version()}"
+TEST_ON_IT = (
+    f'tests HALF=-m "not slow" PYTHON=.build/venv-lambda/bin/python VENV=.build/venv-{platform.python_version()}'
+)
 
 
 @pytest.mark.parametrize(
@@ -31,7 +34,7 @@ def test_the_script_tests_on_lambdas_python_or_says_that_it_did_not(tmp_path, ar
     programs = tmp_path / ".build" / "venv-lambda" / "bin"
     programs.mkdir(parents=True)
     (programs / "python").symlink_to(sys.executable)
-    (programs / "make").write_text(f'#!/bin/sh\necho "make $*"\n[ "$*" != "{failing}" ]\n')
+    (programs / "make").write_text(f'#!/bin/sh\necho "make $*"\n[ "$*" != {shlex.quote(str(failing))} ]\n')
     (programs / "make").chmod(0o755)
     variables = os.environ | {"PATH": f"{programs}:{os.environ['PATH']}"}
     command = [tmp_path / ".ci" / "run", *arguments]
