@@ -12,6 +12,7 @@ from constructs import Construct
 
 import claim_check_cdk
 from tests.support import every_construct
+from tests.support.unlocked_packages import EXCLUDE_NEWER
 
 ROOT = Path(__file__).parents[2]
 # Naming jsii gets the lowest one that the CDK allows, as in an app that was locked back then.
@@ -64,7 +65,8 @@ def python(tmp_path_factory):
     uv = (sys.executable, "-m", "uv")
     run(*uv, "venv", "--python", sys.executable, folder)
     lowest = ("--resolution", "lowest-direct", "-r", "pyproject.toml", "--extra", "cli", *OLD_PACKAGES)
-    run(*uv, "pip", "install", "--python", folder, *lowest, *(f"{name}=={version(name)}" for name in TEST_TOOLS))
+    tools = (f"{name}=={version(name)}" for name in TEST_TOOLS)
+    run(*uv, "pip", "install", *EXCLUDE_NEWER, "--python", folder, *lowest, *tools)
     return folder / "bin" / "python"
 
 

@@ -7,6 +7,7 @@ from claim_check_cdk.packaging import uv
 from claim_check_cdk.packaging.wheels import versions_in
 from tests.support.deployed import deploy, run_command
 from tests.support.projects import synthesize_project
+from tests.support.unlocked_packages import EXCLUDE_NEWER
 from tests.support.wheels import write_files
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -58,7 +59,7 @@ def test_existing_uv_project_deploys_and_processes_images(embedded_aws, tmp_path
     del shell["AWS_DEFAULT_REGION"]  # which leaves only AWS_REGION
     monkeypatch.setattr(embedded_aws, "environment", lambda: shell)
     project = write_files(tmp_path / "gallery", PROJECT)
-    locked = uv.run([uv.find_uv(), "lock"], cwd=project)
+    locked = uv.run([uv.find_uv(), "lock", *EXCLUDE_NEWER], cwd=project)
     assert locked.returncode == 0, locked.stderr
 
     deploy(embedded_aws, synthesize_project(project, tmp_path / "cdk.out"))

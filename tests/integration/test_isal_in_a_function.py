@@ -12,6 +12,7 @@ from tests.support.compressed_pipeline import CONTENT
 from tests.support.deployed import deploy, run_command
 from tests.support.pages import DOCS
 from tests.support.projects import SHARED_BUILDS, synthesize_project
+from tests.support.unlocked_packages import EXCLUDE_NEWER
 
 HANDLER = """
 import hashlib, os, sys
@@ -31,7 +32,7 @@ def add_isal(project):
     guide = (DOCS / "guides" / "publishing.md").read_text(encoding="utf-8")
     (project / "requirements.in").write_text(re.search(r"`(isal>=[\d.]+)`", guide)[1])
     lock = ["pip", "compile", "--universal", "--generate-hashes", "requirements.in", "-o", "requirements.lock"]
-    subprocess.run([sys.executable, "-m", "uv", "--quiet", *lock], cwd=project, check=True)
+    subprocess.run([sys.executable, "-m", "uv", "--quiet", *lock, *EXCLUDE_NEWER], cwd=project, check=True)
     stack = project / "invoices_stack.py"
     stack.write_text(stack.read_text().replace("compression=", 'requirements_lock="requirements.lock", compression='))
 
