@@ -8,9 +8,9 @@ import pytest
 
 from claim_check_cdk.packaging.bundling import bundle
 from claim_check_ops.aws import event_source_mappings, get_queue
-from demo.waiting import wait_until
 from tests.support.cloudformation import deploy_assembly
 from tests.support.pages import DOCS, EXAMPLES, run_app
+from tests.support.settling import settle
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -43,7 +43,7 @@ def test_the_old_producer_keeps_sending_and_each_order_counts_once(embedded_aws,
         aws.sqs.send_message(QueueUrl=queue_url, MessageBody=json.dumps(order))
 
     def total_when_the_queue_is_empty() -> int:
-        wait_until(lambda: get_queue(aws.sqs, queue_url).total == 0, what="all orders")
+        settle(aws, queue_url)
         return int(aws.dynamodb.get_item(TableName=table, Key={"customer": {"S": "ada"}})["Item"]["cents"]["N"])
 
     send("order-1", 1)

@@ -9,11 +9,12 @@ from random import Random
 
 import pytest
 
-from demo.waiting import wait_until
+from demo.deployment import is_empty
 from tests.faults.load_worker import OVERRUN_ROWS, work
 from tests.support.chaos import PATIENCE_SECONDS, Processes, start_process
 from tests.support.effort import effort
 from tests.support.loads import check_loaded, file_of, loading_pipeline, unfinished_row
+from tests.support.settling import settle
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(effort(3600, sample=900))]
 
@@ -22,12 +23,6 @@ KILLS = effort(20, sample=4)
 """With all, there are more than ``max_attempts``: attempts that have made progress do not count."""
 
 LONGEST_DELAY_SECONDS = 0.05
-
-
-def is_empty(pipeline, url):
-    names = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
-    found = pipeline.aws.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=names)["Attributes"]
-    return all(found[name] == "0" for name in names)
 
 
 def test_a_file_is_loaded_exactly_once_by_workers_that_are_killed(embedded_aws, store_url, monkeypatch):
@@ -49,7 +44,6 @@ def test_a_file_is_loaded_exactly_once_by_workers_that_are_killed(embedded_aws, 
         assert len({position for position in positions if 0 < position < ROWS}) >= KILLS - 1, "killed in mid-load"
 
         with closing(Processes([partial(start_process, work, environment)], seed=0)):
-            finished = partial(is_empty, pipeline, pipeline.queue_url)
-            wait_until(finished, what="the end of the load", timeout=PATIENCE_SECONDS, interval=0.1)
-        assert is_empty(pipeline, pipeline.dlq_url)
+            settle(embedded_aws, pipeline.queue_url)
+        assert is_empty(embedded_aws, pipeline.dlq_url)
         check_loaded(pipeline, ROWS)

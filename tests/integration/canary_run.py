@@ -32,9 +32,9 @@ from claim_check_examples.evidence import EVIDENCE_FILED
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment
 from demo.direct_uploads import DirectUploads, declaration
-from demo.waiting import wait_until
 from tests.support.canary import Canary, told
 from tests.support.deployed import release, run_command
+from tests.support.settling import settle
 from tests.support.worker_place import Place
 
 TENANT, EVENT_TYPE = "canary-tenant", "Scan"
@@ -150,7 +150,7 @@ class CanaryRun:
         self._upload()
         self._send_malformed()
         self._work()
-        wait_until(self._idle, what="an empty queue")
+        self._settle()
         self._operate()
         self._keep_keys()
         self.places.logged += self._log.getvalue().splitlines()
@@ -183,7 +183,7 @@ class CanaryRun:
         name = f"canary-{uuid.uuid4().hex}"
         again = self._event(self.content.payload(), message_id=name)
         self._producer.publish(again)
-        wait_until(self._idle, what="the first copy")  # a copy that arrives during a lease waits for all of it
+        self._settle()  # a copy that arrives during a lease waits for all of it
         self._producer.publish(again)
         self._producer.publish(self._event(self.content.payload(), message_id=name))
         self._producer.publish(self._event(self.content.payload() + b"\xff\xfe", "text/csv"))
@@ -311,7 +311,7 @@ class CanaryRun:
         assert isinstance(published.payload, Claim)
         self.content.keep(published.payload.key)
         with place.worker(handler="talkative", CLAIM_CHECK_MAX_ATTEMPTS="1") as process:
-            wait_until(lambda: place.queued() == (0, 0), what="the worker's message")
+            place.drained()
             process.send_signal(signal.SIGTERM)
             printed, _ = process.communicate()
         assert "ValueError" in printed
@@ -319,12 +319,8 @@ class CanaryRun:
 
     # --- Afterwards -------------------------------------------------------------------------------------------------
 
-    def _idle(self) -> bool:
-        names: Any = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
-        answer = self._documents.aws.sqs.get_queue_attributes(
-            QueueUrl=self._documents.consumer.queue_url, AttributeNames=names
-        )
-        return all(value == "0" for value in answer["Attributes"].values())
+    def _settle(self) -> None:
+        settle(self._documents.aws, self._documents.consumer.queue_url)
 
     def _keep_keys(self) -> None:
         """All keys of the bucket that are new are secrets, too."""

@@ -25,6 +25,7 @@ from claim_check_ops.local import EmbeddedAws
 from demo.deployment import variables_of
 from demo.direct_uploads import OUTPUT, DirectUploads, declaration
 from demo.waiting import wait_until
+from tests.support.settling import settle
 
 pytestmark = pytest.mark.integration
 
@@ -106,8 +107,8 @@ class Client:
         wait_until(done, what="the upload to be processed")
 
     def never_published(self) -> bool:
-        """Whether nothing of it reached the consumer, who is quick, in a while."""
-        time.sleep(0.5)
+        """Whether the upload has no inbox row once the consumer has handled all messages."""
+        settle(self.aws, self.consumer.queue_url)
         return self.row() is None
 
 

@@ -21,8 +21,9 @@ from claim_check.runtime import Runtime
 from claim_check.tables import PARTITION_KEY, inbox_key
 from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED
 from claim_check_examples.documents import UnreadableFile, document_key
-from demo.deployment import Deployment, is_empty
+from demo.deployment import Deployment
 from demo.waiting import wait_until
+from tests.support.settling import settle
 
 pytestmark = pytest.mark.integration
 
@@ -152,7 +153,7 @@ def test_a_dead_lettered_copy_is_redriven_and_takes_effect_once(documents: Deplo
     staging.overwrite(pointer, b"the right bytes")
     for _ in range(2):  # a redrive that crashed before its delete sends twice
         documents.aws.sqs.send_message(QueueUrl=documents.consumer.queue_url, MessageBody=copy["Body"])
-        wait_until(lambda: is_empty(documents.aws, documents.consumer.queue_url), what="the copy")
+        settle(documents.aws, documents.consumer.queue_url)
     row = row_of(documents, pointer.message_id, "COMPLETED")
     assert row.attempts == 1  # a new life counts from the start
     assert document(documents, pointer.message_id) is not None

@@ -15,6 +15,7 @@ from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
 from tests.support.pages import EXAMPLES, run_app
+from tests.support.settling import settle
 
 pytestmark = pytest.mark.integration
 
@@ -50,7 +51,7 @@ class _Deployed:
         return get_queue(self.aws.sqs, self.variables[f"CLAIM_CHECK_{queue}_URL"]).total
 
     def settle(self):
-        wait_until(lambda: self.messages("QUEUE") == 0, what="an empty queue")
+        settle(self.aws, self.variables["CLAIM_CHECK_QUEUE_URL"])
 
     def command(self, *arguments, exit_code=0):
         done = run_command(self.aws, *arguments, "--json")
@@ -177,6 +178,7 @@ def test_reuploading_a_file_fixes_a_failed_load_but_cannot_change_a_completed_lo
     deployed.aws.s3.copy_object(**source, CopySource=source, Metadata={"seen": "yes"}, MetadataDirective="REPLACE")
     deployed.drop(key, orders(3))
     wait_until(lambda: deployed.messages("DLQ") == 2, what="the other content")
+    deployed.settle()
     deployed.settle()
     plan = deployed.command("dlq", "redrive", exit_code=1)["plan"]
     assert (sorted(step["why"] for step in plan), deployed.row(key)) == (["Conflict", "Superseded"], None)

@@ -32,11 +32,11 @@ from claim_check.settings import (
 )
 from claim_check.webhooks import delivery_id
 from claim_check.webhooks.endpoints import Endpoint
-from claim_check_ops.aws import get_queue
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from tests.support.deployed import run_command
 from tests.support.pages import DOCS
+from tests.support.settling import settle
 from tests.support.tables import create_table
 
 pytestmark = pytest.mark.integration
@@ -128,7 +128,8 @@ class Shop:
             self.aws.s3.put_object(Bucket=self.name, Key=key, Body=b"")
             self.aws.s3.delete_object(Bucket=self.name, Key=key)
         done = ["COMPLETED", "COMPLETED", "DEAD_LETTERED"]
-        wait_until(lambda: self.states() == sorted(done * len(tenants)), what="all events")
+        settle(self.aws, self.queues[0])
+        assert self.states() == sorted(done * len(tenants))
         archived = 0
 
         def archive_all() -> bool:
@@ -139,7 +140,8 @@ class Shop:
         wait_until(archive_all, what="the archive")
         for tenant in tenants:
             self.publish(tenant, "refused")
-        wait_until(lambda: self.states().count("DEAD_LETTERED") == 2 * len(tenants), what="the refused events")
+        settle(self.aws, self.queues[0])
+        assert self.states().count("DEAD_LETTERED") == 2 * len(tenants)
 
     def stored(self, tenant: str) -> dict[str, int]:
         """How often each table, bucket, and queue has the secret of a tenant."""
@@ -223,7 +225,7 @@ def test_erase_removes_all_of_a_tenants_data_and_keeps_other_tenants(
 
     handled = len(shop.handled)
     shop.publish("acme", "small")
-    wait_until(lambda: get_queue(shop.aws.sqs, shop.queues[0]).total == 0, what="the event that is sent again")
+    settle(shop.aws, shop.queues[0])
     assert len(shop.handled) == handled
     assert shop.stored("acme") == dict.fromkeys(before, 0)
 
@@ -236,7 +238,8 @@ def test_each_id_that_was_not_found_is_named(shop: Shop) -> None:
     producer = wiring.producer(shop.publishing, clients=shop.clients, runtime=Runtime())
     producer.publish(Event.json({}, event_type="Placed", tenant_id="acme", message_id="plain"))
     producer.publish(Event.json({}, event_type="Placed", tenant_id="acme", message_id="keyed", idempotency_key="key"))
-    wait_until(lambda: shop.states() == ["COMPLETED"] * 2, what="both events")
+    settle(shop.aws, shop.queues[0])
+    assert shop.states() == ["COMPLETED"] * 2
 
     def not_found(*ids):
         options = [f"--id={identity}" for identity in ids]
@@ -286,7 +289,8 @@ def test_a_delivery_to_a_removed_endpoint_is_erased_with_its_event(shop: Shop) -
     endpoints.remove("acme", "gone")
     delivery = Event.json(secret("acme"), event_type="Placed", tenant_id="acme", message_id=delivery_id("1", "gone"))
     wiring.producer(shop.publishing, clients=shop.clients, runtime=Runtime()).publish(delivery)
-    wait_until(lambda: shop.states() == ["COMPLETED"], what="the delivery")
+    settle(shop.aws, shop.queues[0])
+    assert shop.states() == ["COMPLETED"]
     assert shop.stored("acme")[shop.tables[0]]
     shop.erase("--tenant", "acme", "--id", "1", "--go")
     assert not shop.stored("acme")[shop.tables[0]]

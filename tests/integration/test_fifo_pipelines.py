@@ -19,6 +19,7 @@ from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment
 from demo.waiting import wait_until
 from demo.wallet import Wallet
+from tests.support.settling import settle
 
 pytestmark = pytest.mark.integration
 
@@ -134,7 +135,7 @@ def test_poison_message_blocks_only_its_group_which_resumes_in_order_once_fixed(
 
     orders.add_article(new)
     wait_until(lambda: len(orders.booked(stuck)) == 4, what="the blocked group to go on")
-    wait_until(lambda: orders.waiting() == 0, what="the queue to be empty")
+    settle(orders.deployment.aws, orders.deployment.consumer.queue_url)
     for customer in (stuck, moving, late):
         assert all(order["inOrder"] for order in orders.booked(customer))
 

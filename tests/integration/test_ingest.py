@@ -25,6 +25,7 @@ from demo.ingest import Ingest, IngestDeployment, find_ingests
 from demo.waiting import wait_until
 from tests.integration.conftest import OutputsOf
 from tests.support.effort import effort
+from tests.support.settling import settle
 
 pytestmark = pytest.mark.integration
 
@@ -160,22 +161,10 @@ def test_shuffled_and_duplicated_events_leave_the_newest_version(direct: IngestD
     for one in shuffled:
         send(direct, {"Records": [one]})
 
-    def settled() -> bool:
-        row, item = row_of(direct, key), listed(direct, key)
-        return row is not None and row.version_id == newest["versionId"] and item is not None and empty(direct)
-
-    wait_until(settled, what="the newest version")
+    settle(direct.aws, direct.settings.queue_url)
+    assert row_of(direct, key).version_id == newest["versionId"]
     assert listed(direct, key)["versionId"] == {"S": newest["versionId"]}
     assert listed(direct, key)["size"] == {"N": "5"}
-
-
-def empty(where: IngestDeployment) -> bool:
-    """Whether the queue holds nothing, hidden messages included."""
-    answer = where.aws.sqs.get_queue_attributes(
-        QueueUrl=where.settings.queue_url,
-        AttributeNames=["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"],
-    )
-    return all(int(number) == 0 for number in answer["Attributes"].values())
 
 
 def test_objects_are_ingested_from_every_notification_format(direct: IngestDeployment) -> None:
@@ -224,7 +213,7 @@ def test_s3_test_events_and_unknown_events_are_acknowledged_and_counted(direct: 
         )
 
     wait_until(told, what="the counts")
-    wait_until(lambda: empty(direct), what="an empty queue")
+    settle(direct.aws, direct.settings.queue_url)
 
 
 @pytest.mark.parametrize("body", ["no JSON", "{}", '{"Records": 5}', '{"Records": [{"s3": {}}]}'])

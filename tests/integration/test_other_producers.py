@@ -10,10 +10,9 @@ from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.aws import get_queue
-from demo.waiting import wait_until
 from tests.support.deployed import run_command
 from tests.support.pages import DOCS, EXAMPLES, blocks, synthesize
+from tests.support.settling import settle
 from tests.support.tables import create_table
 
 pytestmark = pytest.mark.integration
@@ -59,7 +58,7 @@ def test_guide_example_works_end_to_end(embedded_aws, variables, monkeypatch, ca
     worker = wiring.worker(settings, clients=Clients(embedded_aws.session), runtime=Runtime())
     threading.Thread(target=worker.run, daemon=True).start()
     try:
-        wait_until(lambda: get_queue(embedded_aws.sqs, settings.queue_url).total == 0, what="all messages")
+        settle(embedded_aws, settings.queue_url)
     finally:
         worker.stop()
     printed = capsys.readouterr().out

@@ -12,6 +12,7 @@ from claim_check_ops.aws import listed
 from demo.waiting import wait_until
 from tests.support.deployed import MAX_ATTEMPTS, deploy, run_command
 from tests.support.projects import SHARED_BUILDS, synthesize_project
+from tests.support.settling import settle
 
 HANDLER = """
 import fcntl, os, re, signal, sqlite3, subprocess, tempfile
@@ -74,17 +75,12 @@ def queue_of(aws):
     return queue
 
 
-def drain(aws):
-    queue = queue_of(aws)
-    wait_until(lambda: not aws.hidden_until(queue), what="an empty queue", timeout=180)
-
-
 def test_30_messages_sent_together_each_have_the_process_and_its_files(embedded_aws, folder, producer):
     aws = embedded_aws
     good = [f"tenant-{number:02}" for number in range(29)]
     tenants = [*good[:15], "bad", *good[15:]]
     producer.publish_batch([Event("File", tenant_id=name, message_id="1", payload=name.encode()) for name in tenants])
-    drain(aws)
+    settle(aws)
     (table,) = (name for name in aws.dynamodb.list_tables()["TableNames"] if "Inbox" not in name)
     rows = {row["pk"]["S"]: row["text"]["S"] for row in aws.dynamodb.scan(TableName=table)["Items"]}
     assert rows == {name: name for name in good}
@@ -106,7 +102,7 @@ def test_the_timeout_ends_a_handler_that_hangs_and_its_message_is_dead_lettered(
     producer.publish(Event("Hang", tenant_id="acme", message_id=how, payload=b"x"))
     wait_until((folder / how).exists, what="the hang")
     wait_until(lambda: is_unlocked(folder / how), what="the end of the function and its subprocess")
-    drain(aws)
+    settle(aws)
     dead = json.loads(run_command(aws, "dlq", "list", "--json").stdout)["messages"]
     assert how in [message["messageId"] for message in dead]
 

@@ -32,6 +32,7 @@ from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.terminal import iso
 from demo.waiting import wait_until
 from tests.support.deployed import run_command
+from tests.support.settling import settle
 
 pytestmark = pytest.mark.integration
 
@@ -224,5 +225,5 @@ def test_erase_removes_a_tenants_data(place: Place) -> None:
     place.run("erase", "--tenant", "shop-1", "--go")
     assert found() == 0
     place.publish("ann@example.com")
-    wait_until(lambda: get_queue(place.aws.sqs, place.publishing.queue_url).total == 0, what="the event sent again")
+    settle(place.aws, place.publishing.queue_url)
     assert (found(), place.uploads("ann@example.com")) == (0, 1)

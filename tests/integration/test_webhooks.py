@@ -29,6 +29,7 @@ from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
 from tests.support.https_server import https_server
 from tests.support.pages import EXAMPLES
+from tests.support.settling import settle
 
 pytestmark = pytest.mark.integration
 
@@ -88,6 +89,7 @@ def test_working_endpoint_gets_the_event_and_failing_endpoint_records_attempts(
             return rows[0] if rows else None
 
         row = wait_until(dead, what="the event of the endpoint that is down", interval=1)
+        settle(embedded_aws)
         assert row["lastCode"] == ErrorCode.ENDPOINT_FAILED
         assert row["lastMessage"] == "endpoint down answered 503"
         shown = {one["id"]: one for one in run("webhooks", "show", TENANT, "order-1")["deliveries"]}

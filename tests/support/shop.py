@@ -16,9 +16,10 @@ from claim_check.aws.session import Clients
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check_ops.local import EmbeddedAws
-from demo.deployment import is_empty, variables_of
+from demo.deployment import variables_of
 from demo.waiting import wait_until
 from tests.support.deployed import run_command
+from tests.support.settling import settle
 
 
 @dataclass
@@ -55,7 +56,7 @@ class Shop:
     def settle(self, name: str = "orders") -> None:
         """Wait until the queue of a function is empty."""
         (url,) = (value for key, value in self.variables(name).items() if key.endswith("_QUEUE_URL"))
-        wait_until(lambda: is_empty(self.aws, url), what=f"the queue of {name}")
+        settle(self.aws, url)
 
     def mapping(self, name: str) -> str:
         """The UUID of a function's event source mapping."""

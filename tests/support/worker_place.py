@@ -22,6 +22,7 @@ from claim_check.consume.inbox import InboxRow
 from claim_check.settings import ProducerSettings
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
+from tests.support.settling import settle
 
 PATIENT = """
 from claim_check.worker import loop
@@ -185,4 +186,4 @@ class Place:
         return int(answer["Attributes"][names[0]]), int(answer["Attributes"][names[1]])
 
     def drained(self) -> None:
-        wait_until(lambda: self.queued() == (0, 0), what="an empty queue")
+        settle(self.aws, self.queue_url)
