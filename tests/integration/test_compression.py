@@ -19,7 +19,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings, ProducerSettings, ReconcilerSettings, WebhookSettings
 from claim_check.testing import run_exported
 from tests.support.compressed_pipeline import CONTENT, WITHOUT_WAITING, CompressedPipeline
-from tests.support.deployed import run_command
+from tests.support.deployed import command_environment, run_command
 from tests.support.tables import create_table
 
 pytestmark = pytest.mark.integration
@@ -106,7 +106,8 @@ def test_a_dead_lettered_message_is_shown_exported_redriven_and_rerun(pipeline, 
     assert seen == [CONTENT]
     pipeline.command("dlq", "redrive", "--go", *WITHOUT_WAITING)
     assert pipeline.read_next() == [CONTENT]
-    with ThreadPoolExecutor(1) as consumer:  # the command waits for the outcome
+    # The command waits for the outcome.
+    with command_environment(pipeline.aws, **pipeline.variables), ThreadPoolExecutor(1) as consumer:
         consumer.submit(pipeline.deliver, lambda message, _: seen.append((message.payload.compression, message.read())))
         pipeline.command("inbox", "rerun", "--before", datetime.now(UTC).isoformat(), "--go")
     assert seen[1:] == [("gzip", CONTENT)]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shlex
-import threading
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -34,10 +33,11 @@ from claim_check.webhooks import delivery_id
 from claim_check.webhooks.endpoints import Endpoint
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
-from tests.support.deployed import run_command
+from tests.support.deployed import command_environment, run_command
 from tests.support.pages import DOCS
 from tests.support.settling import settle
 from tests.support.tables import create_table
+from tests.support.worker_thread import working
 
 pytestmark = pytest.mark.integration
 
@@ -189,9 +189,8 @@ def shop(embedded_aws: EmbeddedAws) -> Iterator[Shop]:
     made = Shop(embedded_aws)
     settings = ConsumerSettings.from_environment(made.variables)
     worker = wiring.worker(settings, handler=made.handle, clients=made.clients, runtime=Runtime())
-    threading.Thread(target=worker.run, daemon=True).start()
-    yield made
-    worker.stop()
+    with command_environment(embedded_aws, **made.variables), working(worker):
+        yield made
 
 
 def test_erase_removes_all_of_a_tenants_data_and_keeps_other_tenants(

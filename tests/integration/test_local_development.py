@@ -16,7 +16,7 @@ from claim_check_ops.local.cdk_cli import default_output
 from claim_check_ops.local.edits import Edits
 from claim_check_ops.local.function_output import FunctionOutput, followed
 from demo.waiting import wait_until
-from tests.support.deployed import deploy, run_command
+from tests.support.deployed import command_environment, deploy, run_command
 from tests.support.projects import synthesize_project
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -302,7 +302,7 @@ def handle(message, tx):
 def test_output_shows_each_failed_attempt_but_each_traceback_only_once(project):
     project.save("handler.py", FAILING)
     shown = []
-    with followed(project.aws, shown.append):
+    with command_environment(project.aws, **project.producer), followed(project.aws, shown.append):
         project.send("--timeout", "0s")
         project.send("--timeout", "0s")
         wait_until(lambda: shown.count("  KeyError: 'price'") >= 3, what="three attempts")
@@ -317,7 +317,7 @@ def test_output_shows_each_failed_attempt_but_each_traceback_only_once(project):
 def test_output_explains_why_a_breakpoint_fails(project):
     project.save("handler.py", "def handle(message, tx):\n    breakpoint()\n")
     shown = []
-    with followed(project.aws, shown.append):
+    with command_environment(project.aws, **project.producer), followed(project.aws, shown.append):
         project.send("--timeout", "0s")
         wait_until(lambda: "RuntimeError: breakpoint() needs a terminal" in "".join(shown), what="the error")
         wait_until(lambda: "RuntimeError at handler.py:2" in "".join(shown), what="the line")

@@ -1,7 +1,6 @@
 """The guide's example on the emulator: its settings, handler, decoder and message, and the commands of an operator."""
 
 import json
-import threading
 import uuid
 
 import pytest
@@ -14,6 +13,7 @@ from tests.support.deployed import run_command
 from tests.support.pages import DOCS, EXAMPLES, blocks, synthesize
 from tests.support.settling import settle
 from tests.support.tables import create_table
+from tests.support.worker_thread import working
 
 pytestmark = pytest.mark.integration
 
@@ -56,11 +56,8 @@ def test_guide_example_works_end_to_end(embedded_aws, variables, monkeypatch, ca
     for document in (message, message, job, job, wrong_size, undecodable):
         embedded_aws.sqs.send_message(QueueUrl=settings.queue_url, MessageBody=json.dumps(document))
     worker = wiring.worker(settings, clients=Clients(embedded_aws.session), runtime=Runtime())
-    threading.Thread(target=worker.run, daemon=True).start()
-    try:
+    with working(worker):
         settle(embedded_aws, settings.queue_url)
-    finally:
-        worker.stop()
     printed = capsys.readouterr().out
     assert (printed.count("acme export-41: 2 lines"), printed.count("acme job-1: 2 lines")) == (1, 1)
 

@@ -31,8 +31,9 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.terminal import iso
 from demo.waiting import wait_until
-from tests.support.deployed import run_command
+from tests.support.deployed import command_environment, run_command
 from tests.support.settling import settle
+from tests.support.worker_thread import working
 
 pytestmark = pytest.mark.integration
 
@@ -109,7 +110,7 @@ def event(identity: str, *, refused: bool = False) -> Event:
 
 
 @pytest.fixture(scope="module")
-def place(embedded_aws: EmbeddedAws, postgres_server: EmbeddedPostgres) -> Iterator[Place]:
+def place(embedded_aws: EmbeddedAws, postgres_server: EmbeddedPostgres) -> Place:
     name = f"test_{uuid.uuid4().hex}"
     with closing(database(postgres_server.url)) as server:
         server.execute(f"CREATE DATABASE {name}".encode())
@@ -118,11 +119,15 @@ def place(embedded_aws: EmbeddedAws, postgres_server: EmbeddedPostgres) -> Itera
     assert "Fix: run claim-check db migrate" in made.run("status", code=2)
     assert made.run("db", "migrate") == made.run("db", "migrate", "--database", url) == "The tables are at version 2.\n"
     database(url).execute(b"CREATE TABLE upload (id text)")
-    settings = ConsumerSettings.from_environment(made.variables)
-    worker = wiring.worker(settings, handler=made.handle, clients=made.clients, runtime=Runtime())
-    threading.Thread(target=worker.run, daemon=True).start()
-    yield made
-    worker.stop()  # it ends within seconds, which nobody waits for
+    return made
+
+
+@pytest.fixture(autouse=True)
+def _worker(place: Place) -> Iterator[None]:
+    settings = ConsumerSettings.from_environment(place.variables)
+    worker = wiring.worker(settings, handler=place.handle, clients=place.clients, runtime=Runtime())
+    with command_environment(place.aws, **place.variables), working(worker):
+        yield
 
 
 def test_dead_lettered_event_can_be_listed_and_redriven(place: Place) -> None:

@@ -3,6 +3,7 @@
 import os
 import subprocess
 from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, Final
@@ -68,6 +69,11 @@ def release(aws: EmbeddedAws, queue_url: str, messages: Sequence[Mapping[str, An
 def _clients_of(_aws_variables: frozenset[tuple[str, str]]) -> Clients:
     """Share clients between consecutive commands with the same AWS settings, because they're slow to create."""
     return Clients()
+
+
+def command_environment(aws: EmbeddedAws, **variables: str) -> AbstractContextManager[object]:
+    """Set the environment of `run_command` for a whole block, so that commands don't change it while threads run."""
+    return patch.dict(os.environ, aws.process_environment() | variables, clear=True)
 
 
 def run_command(aws: EmbeddedAws, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
