@@ -1,7 +1,6 @@
 """The guide's example on the emulator: its settings, handler, decoder and message, and the commands of an operator."""
 
 import json
-import threading
 import uuid
 
 import pytest
@@ -10,11 +9,11 @@ from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.aws import get_queue
-from demo.waiting import wait_until
 from tests.support.deployed import run_command
 from tests.support.pages import DOCS, EXAMPLES, blocks, synthesize
+from tests.support.settling import settle
 from tests.support.tables import create_table
+from tests.support.worker_thread import working
 
 pytestmark = pytest.mark.integration
 
@@ -57,11 +56,8 @@ def test_guide_example_works_end_to_end(embedded_aws, variables, monkeypatch, ca
     for document in (message, message, job, job, wrong_size, undecodable):
         embedded_aws.sqs.send_message(QueueUrl=settings.queue_url, MessageBody=json.dumps(document))
     worker = wiring.worker(settings, clients=Clients(embedded_aws.session), runtime=Runtime())
-    threading.Thread(target=worker.run, daemon=True).start()
-    try:
-        wait_until(lambda: get_queue(embedded_aws.sqs, settings.queue_url).total == 0, what="all messages")
-    finally:
-        worker.stop()
+    with working(worker):
+        settle(embedded_aws, settings.queue_url)
     printed = capsys.readouterr().out
     assert (printed.count("acme export-41: 2 lines"), printed.count("acme job-1: 2 lines")) == (1, 1)
 
