@@ -52,9 +52,9 @@ def monitored(aws: EmbeddedAws) -> Iterator[str]:
             with suppress(ClaimCheckError, ClientError, BotoCoreError):  # a deployment can delete a resource mid-read
                 metrics.emit()
 
+    _use(aws.process_environment())  # first, because removing a variable crashes a thread that's creating a client
     emitter = threading.Thread(target=emit, daemon=True)
     emitter.start()
-    _use(aws.process_environment())
     try:
         with serve(local=True) as address:
             yield address
