@@ -5,12 +5,13 @@ from __future__ import annotations
 import traceback
 from collections import deque
 from collections.abc import Iterator
+from functools import lru_cache
 from itertools import groupby, islice
 from pathlib import Path
 from types import FrameType
 from typing import Final
 
-from claim_check.consume.own_code import LIBRARY, OwnCode, is_generated, module_of
+from claim_check.consume.own_code import LIBRARY, Module, OwnCode, is_generated, module_of
 from claim_check.consume.tracebacks import MAX_LENGTH, folded
 
 _GENERATED: Final = "<generated>"
@@ -88,7 +89,8 @@ def _short_place(frame: FrameType, line: int) -> str:
 def _place(frame: FrameType, line: int) -> str:
     if is_generated(frame):
         return f"{_GENERATED}:{line}"
-    return f"{_path_of(frame)}:{line} in {frame.f_code.co_name}"
+    path = _path_of(frame.f_code.co_filename, module_of(frame.f_globals))
+    return f"{path}:{line} in {frame.f_code.co_name}"
 
 
 def _frame_lines(error: BaseException) -> list[str]:
@@ -100,10 +102,10 @@ def _frame_lines(error: BaseException) -> list[str]:
     return lines
 
 
-def _path_of(frame: FrameType) -> str:
+@lru_cache(1024)
+def _path_of(filename: str, module: Module | None) -> str:
     """Return a frame's file, relative to the folder that its module was imported from."""
-    file = Path(frame.f_code.co_filename)
-    module = module_of(frame.f_globals)
+    file = Path(filename)
     return module.path if module and file.name == Path(module.path).name else file.name
 
 
