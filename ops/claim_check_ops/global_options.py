@@ -20,6 +20,7 @@ from claim_check.errors import InvalidSetting
 from claim_check_ops import terminal
 from claim_check_ops.aws import new_session
 from claim_check_ops.debug import print_requests
+from claim_check_ops.process import owns_process
 from claim_check_ops.profiles import chosen_account, exported_profile
 from claim_check_ops.running_command import RunningCommand, running
 
@@ -94,13 +95,9 @@ def pass_down(group: Any, command: Any) -> None:
 def _invoke(invoke: Callable[[typer.Context], object], context: typer.Context) -> object:
     with ExitStack() as until_return:
         with terminal.exit_codes():
-            command = _apply(context, _until_exit if _owns_process(context) else until_return)
+            command = _apply(context, _until_exit if owns_process(context) else until_return)
         with running(command):
             return invoke(context)
-
-
-def _owns_process(context: typer.Context) -> bool:
-    return bool(context.obj == {"owns_process": True})
 
 
 def _apply(context: typer.Context, changes: ExitStack) -> RunningCommand:
