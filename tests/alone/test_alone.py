@@ -1,7 +1,6 @@
-"""The constructs in somebody else's project: installed from the wheel, one alone, the whole pipeline, one forked.
+"""The constructs work in another project when they're installed from the wheel, singly, as a pipeline, or forked.
 
-The projects live outside the checkout, in an environment of their own that has the built wheel and, from the
-environment of the tests, third-party packages only.
+Each project is outside the checkout, in an environment that has only the wheel and third-party packages.
 """
 
 from __future__ import annotations

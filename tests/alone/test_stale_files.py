@@ -1,4 +1,4 @@
-"""No way to build or install packs what an earlier build has left in a clone."""
+"""No build or installation includes files that an earlier build left in the clone."""
 
 import os
 import shutil

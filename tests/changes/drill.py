@@ -1,4 +1,4 @@
-"""The drill: takes the app through a series of versions, one resource at a time, and raises if anything suffers."""
+"""Updates the app through a series of versions, one resource at a time, and raises if a step isn't safe."""
 
 import json
 import os

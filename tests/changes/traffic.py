@@ -1,4 +1,4 @@
-"""Sends events and files through the deployed app, and keeps the books on them."""
+"""Sends events and files through the deployed app, and checks that each one is applied."""
 
 import json
 from contextlib import contextmanager, suppress

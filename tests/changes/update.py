@@ -27,7 +27,7 @@ def prerequisites(template):
 
 
 class Update:
-    """The way from one template to another. A state is the set of resources that have been dealt with.
+    """An update from one template to another. A state is the set of resources that are already updated.
 
     CloudFormation creates and updates resources after those that they depend on. When all are done, it deletes the
     removed ones, each before those that it depended on.

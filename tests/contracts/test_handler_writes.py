@@ -1,4 +1,4 @@
-"""A transaction refuses a write, when it is added, exactly if DynamoDB refuses it.
+"""A transaction rejects a write as soon as it's added, if and only if DynamoDB would reject it.
 
 The emulator takes some expressions that DynamoDB's developer guide rules out: see `unit/consume/test_expressions.py`.
 """

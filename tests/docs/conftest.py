@@ -1,4 +1,4 @@
-"""Fixtures of the tests of the docs."""
+"""Fixtures for the documentation tests."""
 
 from __future__ import annotations
 

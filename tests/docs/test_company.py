@@ -1,4 +1,4 @@
-"""The example of a company: its stack has no findings, and processes a file with what exists already."""
+"""The company example has no cdk-nag findings, and processes a file using existing resources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The reference names everything there is, and its examples are what the library writes."""
+"""The reference lists every public name, and its examples match the library's output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The runbook can be followed at night: it has every entry, and its commands are real."""
+"""The runbook has every entry that it needs, and its commands exist."""
 
 from __future__ import annotations
 

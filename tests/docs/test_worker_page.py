@@ -1,4 +1,4 @@
-"""The page about the worker: its container, its handler, its numbers."""
+"""The container, handler, and numbers in the guide to workers are correct."""
 
 from __future__ import annotations
 

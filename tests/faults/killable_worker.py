@@ -1,7 +1,7 @@
-"""A worker process on the real adapters that stops at a chosen call and waits there to be killed.
+"""A worker process that uses the real adapters, and stops at a chosen call to be killed.
 
-It tells the name of every call that it makes, and at the chosen one tells `STOPPED` and waits. Without a chosen call it
-works until its queue is empty.
+It reports the name of each call that it makes. At the chosen call, it reports `STOPPED` and waits. If no call is
+chosen, it runs until its queue is empty.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ STOPPED = "STOPPED"
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
-    """Where a worker works.
+    """The resources that a worker uses.
 
     Attributes:
         queue_url: Source queue.

@@ -1,8 +1,7 @@
-"""The process that looks after a DLQ dies, or loses an answer, at every call of a recorded run.
+"""The archive job loses no message if it crashes, or loses a response, at any call.
 
-The boundaries are the calls of a run that passed: receive, put, read, delete, release. Whatever happens, every dead
-message is in the DLQ, in the archive or in both, with all it had; what is in both is one message; the next runs archive
-all that is due; and a redrive of both places has each effect once.
+The calls are recorded from a successful run. After each fault, every dead letter must be intact in the DLQ, the
+archive, or both. Later runs must archive everything that's due, and a redrive must apply each event once.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ EVER = 1_000_000
 
 
 class Story:
-    """Dead-lettered messages that are due, among them one that is stored already, and some that are not due."""
+    """Dead letters that are due for archiving, one of which is already archived, and some that aren't due."""
 
     def __init__(self, *, fifo: bool) -> None:
         """Dead-letter them through the real consumer."""

@@ -1,8 +1,8 @@
-"""A process dies between any two calls to the outside, twice at each: before a call, and after it took effect.
+"""Each event takes effect once if a process crashes before or after any external call.
 
-The boundaries are not listed here: they are recorded from a passing run of each path. After each death the message is
-delivered (or the event published) again until everything is quiet. Then the effect exists exactly once, no message is
-lost, nothing is dead-lettered that should not be, and every pointer that could be seen on the way resolved.
+The calls are recorded from a successful run of each path. After a crash, the message is delivered or published again
+until the queue is empty. No message may be lost or wrongly dead-lettered, and every claim that was ever visible must
+have had its payload.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""A process dies between any two calls of the Extended Client's paths, twice at each: as in `test_crash_boundaries`.
+"""Extended Client messages take effect once if a process crashes before or after any call.
 
-The boundaries are recorded from a passing run. In the end each effect exists exactly once, nothing is lost, and a
-message without a hash was committed only after its bytes were read to the end.
+The method is that of `test_crash_boundaries`. In addition, a message without a hash must commit only after its whole
+payload has been read.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ MAX_ATTEMPTS = 4
 
 
 class Path:
-    """A way through, and what there must be in the end.
+    """A scenario and its expected result.
 
     Attributes:
         world: Its world.

@@ -1,8 +1,7 @@
-"""FIFO: consumer and producer die at every recorded boundary, and while they recover; no group loses its order.
+"""No FIFO group loses its order if a consumer or producer crashes at any call, even during recovery.
 
-The same pattern as ``test_crash_boundaries.py``: a passing run of each path is recorded, call by call; then, for every
-call, the process dies before or after it took effect, and a new one takes its place. In the end every group has taken
-effect in the order sent, less what was dead-lettered, each movement exactly once.
+The method is that of ``test_crash_boundaries.py``. In the end, each group's events must have taken effect once and in
+the order sent, except for those that were dead-lettered.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ SILENT = {"change_visibility"}
 
 @dataclass
 class Path:
-    """What a path begins with, and what there must be in the end.
+    """A scenario's setup and expected result.
 
     Attributes:
         groups: Names of the messages of each group, in the order sent; those that name no identity are dead-lettered.
@@ -231,7 +230,7 @@ PATHS: dict[str, Callable[[Fakes], Path]] = {
 
 @dataclass
 class Run:
-    """A path being run.
+    """One run of a scenario.
 
     Attributes:
         world: Its world.

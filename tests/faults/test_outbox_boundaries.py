@@ -1,6 +1,6 @@
-"""A process that dies at any call of staging, relaying or sweeping: nothing is lost, nothing uncommitted is published.
+"""An outbox publishes exactly the committed events if staging, relaying, or sweeping crashes at any call.
 
-The boundaries are recorded, not listed: whatever call the outbox makes, a crash before and after it is tried.
+The calls are recorded from a successful run, and a crash is tried before and after each one.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ LONG_ENOUGH = REMAINING_SECONDS + 30
 
 @dataclass(frozen=True)
 class Step:
-    """What dies, in a world of one kind.
+    """The operation that crashes, and the kind of outbox that it runs on.
 
     Attributes:
         name: For the test's id.
@@ -146,7 +146,7 @@ def test_crash_scenarios_cover_every_kind_of_outbox_call() -> None:
 
 @dataclass
 class Chain:
-    """A consumer whose handler places orders: the message's completion, the order and its own message are one."""
+    """A consumer whose handler commits an order and its outgoing message together with the inbox row."""
 
     source: Fakes = field(default_factory=Fakes)
 
@@ -163,7 +163,7 @@ class Chain:
 
 
 class _Forwarding(list[TableWrite]):
-    """What an inbox commits, which is one table with the outbox's as far as transactions go."""
+    """Commits an inbox's writes to the outbox table, as if both were in one transaction."""
 
     def __init__(self, table: FakeOutboxTable) -> None:
         super().__init__()

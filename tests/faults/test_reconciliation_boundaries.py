@@ -1,4 +1,4 @@
-"""A reconciliation dies, or gets no answer, around each of its calls: nothing is lost or counted twice."""
+"""A reconciliation loses nothing and counts nothing twice if it crashes, or loses a response, at any call."""
 
 from __future__ import annotations
 

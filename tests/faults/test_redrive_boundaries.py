@@ -1,7 +1,7 @@
-"""A redrive dies, or hears no answer, at each of its calls to the outside; then the same command is given again.
+"""A redrive loses nothing if it crashes, or loses a response, at any call, and is then repeated.
 
-The boundaries are recorded from a passing run of each path. At every moment each event is in the DLQ, in its archive,
-in its queue, or applied: nothing is lost. In the end each effect exists once, and nothing is left anywhere.
+The calls are recorded from a successful run of each path. At every moment, each event must be in the DLQ, the archive,
+or its queue, or already applied. In the end, each has taken effect once, and no message remains.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ NEVER_RAISES = {"change_visibility", "delete_batch", "archive_remove"}
 
 @dataclass
 class Path:
-    """Dead-lettered messages, and what must become of them.
+    """Dead-lettered messages, and the expected result of redriving them.
 
     Attributes:
         world: Where they are.
@@ -118,7 +118,7 @@ PATHS: dict[str, tuple[Callable[[DlqWorld], Path], bool]] = {
 
 @dataclass
 class Run:
-    """A redrive, given again and again until it is through."""
+    """Repeats a redrive until it has finished."""
 
     path: Path
     deaths: int = 0

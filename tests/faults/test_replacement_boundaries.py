@@ -1,4 +1,4 @@
-"""``dlq replace`` dies, loses an answer, or meets another operator at each of its calls."""
+"""``dlq replace`` stays correct if it crashes, loses a response, or races with another operator at any call."""
 
 from contextlib import suppress
 

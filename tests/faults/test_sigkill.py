@@ -1,9 +1,8 @@
-"""A real worker process on real adapters is killed by SIGKILL between any two calls it makes.
+"""Each event takes effect once if a real worker process gets SIGKILL between any two calls.
 
-The calls are recorded from a pass in which nobody is killed. A dead process has forgotten which answers it saw, so that
-to be killed after a call took effect is to be killed before the next one; the last call has no next, so it is killed
-after that one, too. After each kill another worker takes over: then every effect exists exactly once, the queue is
-empty, and only what is bad is in the DLQ, with its reason.
+The calls are recorded from an uninterrupted run. A kill after one call is the same as a kill before the next, so only
+the last call is tried both ways. Another worker then takes over. The queue must end up empty, with only the bad
+messages in the DLQ, each with its reason.
 """
 
 from __future__ import annotations

@@ -84,7 +84,7 @@ def watch(database: Database) -> Iterator[Watch]:
 
 
 class Rows(dict[str, InboxRow]):
-    """The rows of an inbox; what is added is written."""
+    """An inbox's rows. Adding one writes it to the database."""
 
     def __init__(self, table: PostgresInbox) -> None:
         self._table = table

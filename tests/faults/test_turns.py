@@ -1,4 +1,4 @@
-"""Turns untangle conflicting messages on PostgreSQL, and neither a fault nor another kind of wait makes them stick."""
+"""Taking turns resolves conflicts on PostgreSQL, and no fault or other wait leaves a message stuck."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress

@@ -1,8 +1,7 @@
-"""A process that grants, uploads or confirms dies between any two external calls, before or after a call's effect.
+"""A direct upload is published even if its grant, upload, or confirmation crashes before or after any call.
 
-The boundaries are recorded from a passing run. After each death the tag's rule may strike, since nobody says when the
-client comes back; then all of it is repeated. At every moment, whatever message can be seen has its payload, for as
-long as the retention plan promises; in the end the event is published.
+The calls are recorded from a successful run. The client can return at any time, so unconfirmed objects may expire
+before it tries again. Every visible message must have its payload for as long as the retention plan promises.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""The worker's process dies at every boundary of a recorded run, and another one takes over.
+"""Each event takes effect once if a worker crashes before or after any call, and another one takes over.
 
-The boundaries are the calls of a run that passed: receive, gate, open, heartbeat, commit, failure, dead-lettering,
-delete, visibility. Each is crashed before and after its effect. Whatever happens: every effect once, nothing lost,
-nothing dead-lettered that is good, and on FIFO the order of each group.
+The calls are recorded from a successful run. No message may be lost, no good one dead-lettered, and no FIFO group
+reordered.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ WHENS: tuple[When, ...] = ("before", "after")
 
 @dataclass
 class Story:
-    """A world with messages of every fate, and the process that handles them."""
+    """Messages with every kind of outcome, and the process that handles them."""
 
     world: Fakes
     good: list[Sent]

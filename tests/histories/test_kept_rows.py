@@ -1,4 +1,4 @@
-"""What becomes of a completed row and its message as time passes."""
+"""How long a completed row and its message copy are kept."""
 
 from dataclasses import replace
 

@@ -85,7 +85,7 @@ def test_no_word_is_split_across_lines_in_an_80_column_terminal(shop: Shop) -> N
 
 
 class Operator(Browser):
-    """Checks each page that is reached, on the screen of a phone."""
+    """Checks each page that it visits at a phone's screen size."""
 
     def reach(self, text: str) -> str:
         """Wait for a page with a text; returns all of its text."""

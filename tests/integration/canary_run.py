@@ -1,4 +1,4 @@
-"""A run through all of a deployed pipeline, with canaries in payloads, file names and keys; and all places to look."""
+"""Sends canaries through a deployed pipeline in payloads, file names, and keys, and collects where they could leak."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def talkative(message, tx):
 
 @dataclass
 class Places:
-    """Everywhere that a canary must not be.
+    """The places in which a canary must not appear.
 
     Attributes:
         aws: Where the pipelines are.
@@ -119,7 +119,7 @@ class Places:
 
 
 class CanaryRun:
-    """Sends everything that can be sent, and everything that can be wrong with it.
+    """Sends every kind of valid and invalid input.
 
     Attributes:
         content: The canary in payloads, and all keys of objects.

@@ -1,4 +1,4 @@
-"""The deployed functions where IAM is enforced: what each is for, done in its own role; and its policies, changed."""
+"""Runs each deployed function's tasks in its own role with IAM enforced, and changes its policies."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def handle(event, context):
 
 
 class CaseFailed(Exception):
-    """A function did not do what it is for."""
+    """A function failed at one of its tasks."""
 
 
 @dataclass(frozen=True)

@@ -1,4 +1,4 @@
-"""The function that looks after a DLQ, where IAM is enforced: what it is for, and what it may not do."""
+"""The calls that the DLQ monitor must be allowed, and must be denied, with IAM enforced."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def _archive(function: Function) -> S3DeadLetterArchive:
 
 
 class ArchiveCalls(Calls):
-    """Calls of the function: its queue is the DLQ, its bucket is the archive."""
+    """The monitor's calls to the DLQ and the archive."""
 
     def allowed(self) -> dict[str, Call]:
         """What stands beside the denials: the same calls where the function may make them."""

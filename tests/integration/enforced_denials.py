@@ -1,4 +1,4 @@
-"""What no function may do, as calls: each is denied to the function's role, and works for the account's root."""
+"""Calls that every function's role must be denied, although they work for the account's root user."""
 
 from __future__ import annotations
 

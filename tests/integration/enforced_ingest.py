@@ -1,4 +1,4 @@
-"""The functions of an ingest, where IAM is enforced: what they are for, and what they may not do."""
+"""The calls that an ingest's functions must be allowed, and must be denied, with IAM enforced."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The functions of an outbox where IAM is enforced: what they are for, and what they may not do."""
+"""The calls that an outbox's functions must be allowed, and must be denied, with IAM enforced."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def _sent(function: Function, keys: list[str]) -> None:
 
 
 class _OutboxCalls(Calls):
-    """What none of them may do."""
+    """Calls that all of an outbox's functions must be denied."""
 
     @property
     def _outbox(self) -> str:
@@ -141,7 +141,7 @@ class _OutboxCalls(Calls):
 
 
 class RelayCalls(_OutboxCalls):
-    """Calls of relay and sweep: they send, and read no payload."""
+    """The calls of the relay and the sweep, which send messages but read no payloads."""
 
     def allowed(self) -> dict[str, Call]:
         """What stands beside the denials: the same calls where the function may make them."""

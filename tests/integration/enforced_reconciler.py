@@ -1,4 +1,4 @@
-"""The reconciler of payloads, where IAM is enforced: what it is for, and what it may not do."""
+"""The calls that the reconciler must be allowed, and must be denied, with IAM enforced."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def _row(
 
 
 class ReconcilerCalls(Calls):
-    """Calls of the function: it looks at payloads and rows of its consumer, and may delete payloads if it is to."""
+    """The reconciler's calls. It inspects its consumer's payloads and rows, and deletes payloads only if enabled."""
 
     @property
     def _inbox(self) -> str:

@@ -1,4 +1,4 @@
-"""Payloads, file names and object keys are where they belong, and nowhere else."""
+"""Payloads, file names, and object keys don't leak from a deployed pipeline."""
 
 from __future__ import annotations
 

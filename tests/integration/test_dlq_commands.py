@@ -43,7 +43,7 @@ EXAMPLE = Path(__file__).parents[2] / "docs" / "examples" / "replay" / "replay_r
 
 @dataclass(frozen=True)
 class Dead:
-    """A dead-lettered message: its event, and SQS's id of it in the DLQ."""
+    """A dead-lettered event, and its SQS message ID in the DLQ."""
 
     message_id: str
     sqs_message_id: str
@@ -51,7 +51,7 @@ class Dead:
 
 
 class Dlq:
-    """A DLQ of one's own beside the documents pipeline, and the command."""
+    """A separate DLQ for the documents pipeline, and the CLI that reads it."""
 
     def __init__(self, documents: Deployment, folder: Path, *, fifo: bool = False) -> None:
         """Make queues: a staging one, whose messages are looked at before they are dead, and a DLQ."""

@@ -1,4 +1,4 @@
-"""The synthesized template in the emulator: what goes beyond `make run`, which `test_enforced_roles.py` runs."""
+"""Cases of the deployed documents pipeline beyond those of `make run`, which `test_enforced_roles.py` covers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The emulator itself: it starts clean, it can be looked into, it ends without a trace; and how apps get into it."""
+"""The emulator starts empty, accepts deployments, can be inspected, and leaves nothing behind."""
 
 import json
 import os

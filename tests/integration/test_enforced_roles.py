@@ -1,4 +1,4 @@
-"""The application with its roles enforced: it works, it needs every right it has, and it has no other.
+"""With IAM enforced, the application works, and its roles have exactly the permissions that they need.
 
 The tests remove permissions from the roles one at a time, and check that the case that needs each one then fails. They
 also try calls that each role must be denied. ``enforced_roles.md``, beside this file, lists the roles and the cases.

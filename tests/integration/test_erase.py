@@ -1,4 +1,4 @@
-"""``claim-check erase``: nothing of the tenant is left in any table, bucket, or queue, and all of another one is."""
+"""``claim-check erase`` removes a tenant's data from every table, bucket, and queue, and keeps other tenants' data."""
 
 from __future__ import annotations
 

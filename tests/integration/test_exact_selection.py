@@ -50,7 +50,7 @@ DEAD = ("refused", "declined")
 
 
 class Item(NamedTuple):
-    """Something that is stored of an event. A payload has no pipeline."""
+    """One stored piece of an event. A payload belongs to no pipeline."""
 
     kind: str
     pipeline: str | None

@@ -1,4 +1,4 @@
-"""FIFO in the emulator: dead-lettering, blocking, and the naive way that loses both."""
+"""On the emulator, FIFO pipelines dead-letter or block on a failure, unlike a naive consumer."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_wallet_transactions_apply_once_in_order_and_a_poison_message_affects_on
 
 
 class Orders:
-    """What the test does with the pipeline of orders."""
+    """Publishes to the orders pipeline, and inspects its results."""
 
     def __init__(self, deployment: Deployment) -> None:
         self.deployment = deployment

@@ -1,4 +1,4 @@
-"""The main job with nothing of the emulator: the real asset runs under AWS's runtime interface client, against moto."""
+"""The real asset processes messages without the emulator, under AWS's runtime interface client and against moto."""
 
 import json
 import os

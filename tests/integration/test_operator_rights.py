@@ -40,7 +40,7 @@ DENIED = {"AccessDenied", "AccessDeniedException"}
 
 @dataclass
 class Looked:
-    """A table, and a role that may look at it.
+    """A table, and a role that may read it.
 
     Attributes:
         aws: Where they are.

@@ -1,4 +1,4 @@
-"""The operator's commands where inbox and outbox are in PostgreSQL: the same as with DynamoDB."""
+"""The operator's commands work the same with a PostgreSQL inbox and outbox as with DynamoDB."""
 
 from __future__ import annotations
 

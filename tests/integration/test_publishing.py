@@ -1,4 +1,4 @@
-"""The producer on real adapters: requests counted, the function's entry point, a queue read back."""
+"""With real adapters, the producer and its Lambda entry point make the expected requests and send the right messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The deployed reconciler of the documents pipeline, and the command beside it: one payload of every kind."""
+"""The deployed reconciler and ``claim-check reconcile`` classify one payload of every kind."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ PREFIX = f"payloads/tenants/{TENANT}/"
 
 @dataclass(frozen=True)
 class Stand:
-    """What is deployed, and what is put there for a tenant of its own."""
+    """The deployed resources, and the data that the test adds for its own tenant."""
 
     aws: EmbeddedAws
     bucket: str

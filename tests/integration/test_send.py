@@ -1,4 +1,4 @@
-"""``claim-check send`` as people and scripts use it: against the deployed application, found by its functions."""
+"""``claim-check send`` finds the deployed application, and publishes to it."""
 
 from __future__ import annotations
 

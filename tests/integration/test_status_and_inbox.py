@@ -1,4 +1,4 @@
-"""``claim-check status`` and ``inbox`` as people and scripts use them: against the deployed application."""
+"""``claim-check status`` and ``inbox`` report on the deployed application."""
 
 from __future__ import annotations
 

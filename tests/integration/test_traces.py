@@ -1,7 +1,7 @@
-"""A trace and a correlation go from the producer through SQS to the consumer's log.
+"""Trace and correlation IDs travel from the producer through SQS to the consumer's log.
 
-The emulator drops the system attributes of a SendMessageBatch, so the message that the producer sent is looked at
-on its way, and sent on by a SendMessage, which keeps them. The way into the DLQ and back: tests/unit/test_traces.py.
+The emulator drops system attributes in SendMessageBatch, so the test intercepts the message and sends it with
+SendMessage. tests/unit/test_traces.py covers dead-lettering and redrives.
 """
 
 from __future__ import annotations

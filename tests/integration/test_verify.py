@@ -1,4 +1,4 @@
-"""``claim-check verify`` against the deployed application: as it is, and broken in two ways."""
+"""``claim-check verify`` passes for the deployed application, and detects two ways of breaking it."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""What the real clients get wrong, shown on them where that is quick, and that none of it is ours.
+"""This library doesn't share the known defects of Amazon's Extended Clients.
 
-Each test names the report it comes from.
+Each test names its bug report, and also reproduces the defect in the real client if that's quick.
 """
 
 from __future__ import annotations

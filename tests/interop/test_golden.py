@@ -1,4 +1,4 @@
-"""Messages as Java, Python and other clients write them, kept as files; and ours, held to the letter."""
+"""Recorded messages from Java, Python, and other clients are read correctly, and ours match their samples exactly."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Amazon's own Python clients as peers, both ways, through the emulator."""
+"""Messages pass in both directions between this library and Amazon's Python clients, on the emulator."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Outboxes and reconciliations that a program of 0.1 has put together from stores of its own, and their reports."""
+"""Outboxes and reconciliations that a 0.1 program built from its own stores still work, and report as before."""
 
 import dataclasses
 import pkgutil

@@ -1,4 +1,4 @@
-"""Earlier releases, taken from git, beside rows with compressed or copied messages; and rows without a message."""
+"""Earlier releases work with rows whose messages are compressed, copied, or missing."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ WITHOUT_WAITING = ("--no-canary", "--settle", "0s")
 
 
 class CompressedPipeline:
-    """Bucket, queues and inbox; a test delivers the messages itself."""
+    """A bucket, queues, and an inbox. The test delivers the messages itself."""
 
     def __init__(self, aws: EmbeddedAws) -> None:
         self.aws = aws

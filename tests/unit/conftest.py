@@ -1,4 +1,4 @@
-"""The worlds that most unit tests of the consumer run in; a test file may have a `world` of its own."""
+"""The default fakes for the consumer's unit tests. A test file can override `world`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is read of a received message, whatever shape it came in; what cannot be read is left out."""
+"""Received messages are parsed in every form, and unreadable parts are left out."""
 
 from __future__ import annotations
 

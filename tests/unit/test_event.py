@@ -1,4 +1,4 @@
-"""Bad input to the producer: an error that names the field, before anything is written."""
+"""An invalid event raises an error that names the field, before anything is written."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Extended Clients' messages: which shapes are read, what is refused, how identity lasts, and what ours look like."""
+"""Which Extended Client messages are accepted, how their IDs are derived, and how this library writes them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The spellings of a function in a setting."""
+"""The accepted ways to name a Python function in a setting."""
 
 import json.decoder
 

@@ -1,4 +1,4 @@
-"""Traces and correlations stay with a message into the DLQ and back; spans as OpenTelemetry's conventions say.
+"""Trace and correlation IDs survive dead-lettering and redrives, and spans follow OpenTelemetry's conventions.
 
 Through SQS and the outbox, beside OpenTelemetry's own instrumentation: tests/integration/test_traces.py.
 """

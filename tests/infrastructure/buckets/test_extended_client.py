@@ -27,7 +27,7 @@ NAMES: dict[str, Any] = {"tenant_id": "t-1", "event_type": "OrderPlaced"}
 
 
 class Sample:
-    """A pipeline that takes what old clients send."""
+    """A pipeline that accepts messages from Extended Clients."""
 
     def __init__(self) -> None:
         self.stack = make_stack()

@@ -33,7 +33,7 @@ ARCHIVED = "/messages/*"
 
 
 class Parts:
-    """A queue, a bucket and an inbox that know of it, and a monitor with an archive."""
+    """A monitor with an archive, and its queue, bucket, and inbox."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class Parts:
 
 
 class Sample(Parts):
-    """One with nothing but defaults, and an operator."""
+    """A monitor with default settings, and an operator's role."""
 
     def __init__(self) -> None:
         stack = make_stack()

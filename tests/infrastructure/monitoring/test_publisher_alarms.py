@@ -17,7 +17,7 @@ from tests.support.templates import make_stack, resources
 
 
 class Sample:
-    """A pipeline, and both that publish to it."""
+    """A pipeline with a producer function and an upload API."""
 
     def __init__(self) -> None:
         self.stack = make_stack(with_flags=False)

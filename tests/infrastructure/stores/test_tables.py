@@ -20,7 +20,7 @@ from tests.support.templates import findings, make_function, make_stack, resourc
 
 
 class Sample:
-    """An inbox with a function that knows its TTL, and a table of the domain."""
+    """An inbox, a function that is given its TTL, and a `DomainTable`."""
 
     def __init__(self) -> None:
         self.stack = make_stack()

@@ -36,7 +36,7 @@ def session() -> boto3.Session:
 
 
 class Bucket:
-    """Answers the requests of a real client: it denies each write whose encryption headers are not the required."""
+    """Responds to a real client, and denies any write that lacks the required encryption headers."""
 
     def __init__(self, default: dict[str, str], *, required: bool = True) -> None:
         self.default = default

@@ -1,4 +1,4 @@
-"""A producer sends without the client of boto3, and knows afterwards whether a message may have been sent."""
+"""A producer sends without a boto3 client, and can tell whether a failed call may have sent its message."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What was made before a fork works in the child, and shares no connection, lock, thread or metric with the parent."""
+"""Objects created before a fork work in the child, and share no connection, lock, thread, or metric with the parent."""
 
 import json
 import os

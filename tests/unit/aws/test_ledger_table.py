@@ -1,4 +1,4 @@
-"""What DynamoDB and S3 answer an ingester, told apart; the answers that an emulator cannot be made to give."""
+"""How an ingester classifies responses from DynamoDB and S3, including those that the emulator can't produce."""
 
 from __future__ import annotations
 

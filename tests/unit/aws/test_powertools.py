@@ -1,4 +1,4 @@
-"""Allow-listed logs, one EMF value per metric, and no import that is not needed."""
+"""Telemetry logs only allowed fields, emits one EMF value per metric, and imports only what it needs."""
 
 from __future__ import annotations
 
@@ -198,7 +198,7 @@ def test_output_from_concurrent_threads_is_not_interleaved(monkeypatch: pytest.M
     writing, together = threading.Event(), []
 
     class Output(io.StringIO):
-        """Gives every other thread the time to write in between."""
+        """An output stream that lets other threads run between writes."""
 
         def write(self, text: str, /) -> int:
             """Note whether somebody else is writing."""

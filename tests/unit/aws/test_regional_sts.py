@@ -1,4 +1,4 @@
-"""The session of a process."""
+"""The shared session uses the Regional STS endpoint."""
 
 from claim_check.aws.session import Clients
 

@@ -1,4 +1,4 @@
-"""A connection that is closed within the headers of an answer is an outage, and no failure of the handler."""
+"""A connection that closes during a response's headers counts as an outage, not as the handler's failure."""
 
 import socket
 from concurrent.futures import ThreadPoolExecutor

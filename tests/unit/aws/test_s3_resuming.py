@@ -1,4 +1,4 @@
-"""A response of S3 that breaks off is continued at its offset, in the same version, and is verified as a whole."""
+"""An interrupted S3 download resumes at its offset, in the same version, and is verified as a whole."""
 
 import gzip
 import hashlib

@@ -1,4 +1,4 @@
-"""What a grant's signature covers, recomputed by botocore's own signer; and tags, on botocore's stubs."""
+"""Presigned uploads sign the right headers, according to botocore's own signer, and objects get the right tags."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What SQS answers to batches: every entry's own result, chunks of ten, nothing taken apart."""
+"""SQS batch calls are split into tens, and return a result for each entry."""
 
 from __future__ import annotations
 

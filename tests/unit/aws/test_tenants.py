@@ -28,7 +28,7 @@ ASSUMED = """<AssumeRoleResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15
 
 
 class Services:
-    """STS, which names each key as its session, and S3, which notes who asked for which object."""
+    """A fake STS that names each access key after its session, and a fake S3 that records who requested each object."""
 
     def __init__(self, *, valid: timedelta = timedelta(hours=1)) -> None:
         session = boto3.Session(aws_access_key_id="own", aws_secret_access_key="secret", region_name="eu-west-1")

@@ -1,4 +1,4 @@
-"""What a consumer refuses by a message alone, before the inbox is asked."""
+"""Messages that a consumer rejects before it checks the inbox."""
 
 from __future__ import annotations
 

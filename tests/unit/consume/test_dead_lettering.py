@@ -1,4 +1,4 @@
-"""A message is dead-lettered at once, however little room its queue leaves for the reason."""
+"""A message is dead-lettered at once, even if the queue's size limit leaves little space for the reason."""
 
 import json
 

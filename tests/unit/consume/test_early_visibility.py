@@ -1,4 +1,4 @@
-"""The call that shortens the visibility of a batch: beside the handlers, and before the final change."""
+"""The call that shortens a batch's visibility runs alongside the handlers, and finishes before the final change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every kind of handler: its work is done before its event is, or the event is not done."""
+"""For every kind of handler, an event is completed only after the handler's work has run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A long load is received often, which is no sign of trouble, and its state says when the receives are used up."""
+"""A long load's many receives aren't treated as failures, and its state shows when they run out."""
 
 from contextlib import suppress
 

@@ -1,4 +1,4 @@
-"""A payload from the claim to the handler: what is refused, retried and verified."""
+"""How a payload is verified on its way to the handler, and which failures are rejected or retried."""
 
 from __future__ import annotations
 

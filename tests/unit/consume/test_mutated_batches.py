@@ -1,8 +1,7 @@
-"""Mutated batches, half of them on FIFO: no exception escapes, nothing is acknowledged wrongly.
+"""Mutated standard and FIFO batches raise no exception, and no message is wrongly acknowledged.
 
-The mutations and the judgement are those of ``test_mutated_records.py``, which runs fewer of them with real threads.
-Here ordering groups run in the caller's thread, since starting threads would take most of the time.
-The events to be mutated are made once.
+``test_mutated_records.py`` runs fewer of the same mutations on real threads. Here, groups run on the caller's thread,
+because starting threads would take most of the time.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ REFUSED = "the dead-letter queue refused"
 
 @dataclass(frozen=True)
 class Start:
-    """What a mutation begins with.
+    """The valid input that a mutation starts from.
 
     Attributes:
         event: Lambda's event, as JSON.

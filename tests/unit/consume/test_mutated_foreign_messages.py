@@ -1,6 +1,6 @@
-"""Mutated messages with every option on: Extended Clients' and ours, in notifications of SNS, standard and FIFO.
+"""A mutated message from another producer neither stays in the queue nor affects the rest of its batch.
 
-Whatever one message is, the other message of its batch is processed, and it does not stay in the queue itself.
+The cases cover our format and the Extended Clients', SNS notifications, and standard and FIFO queues.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Two workers, late workers, dying workers, forged and redriven messages: one effect, nothing lost."""
+"""An event takes effect once despite concurrent, late, or crashing workers, and forged or redriven messages."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Random histories: deliveries out of order, duplicated, inside one another, with failures at any call.
+"""Random histories of reordered, duplicated, and overlapping deliveries, with failures at any call.
 
-Whatever happens: no effect twice, nothing lost, COMPLETED is final, nothing dead-lettered without its reason.
+No event may be lost or applied twice, a completed row must stay completed, and each dead letter must have a reason.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class History:
 
 
 class Histories(RuleBasedStateMachine):
-    """One pipeline, and everything that may happen to it."""
+    """A pipeline, and the random actions that a history applies to it."""
 
     identities: Bundle[str] = Bundle("identities")
 

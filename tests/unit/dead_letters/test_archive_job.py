@@ -1,4 +1,4 @@
-"""Looking after a DLQ: what is archived and when, what is measured, and what is left as it was."""
+"""Which dead letters the monitor archives and when, which metrics it emits, and what it leaves unchanged."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The reader of a dead-letter queue, with more messages than it changes at a time."""
+"""The DLQ reader handles more messages than fit in one page of visibility changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Dropped files: one event for each version, pinned reads, and the notifications that are no event."""
+"""Each version of a dropped file becomes one event that reads that version, and other notifications are ignored."""
 
 import gzip
 import json

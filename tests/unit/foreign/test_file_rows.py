@@ -1,4 +1,4 @@
-"""Which row is that of a dropped file, and whether it goes on with an event from before ``once_per``."""
+"""How a dropped file's inbox row is recognized, including one from before ``once_per`` was set."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Ordinary spellings of other producers are accepted, and an error names a field as its message does."""
+"""Other producers' common field spellings are accepted, and errors use the message's own spelling."""
 
 import gzip
 import hashlib

@@ -1,4 +1,4 @@
-"""S3's events between EventBridge and a FIFO queue: group, deduplication, bodies."""
+"""S3 events that are forwarded from EventBridge to a FIFO queue get the right group, deduplication ID, and body."""
 
 from __future__ import annotations
 

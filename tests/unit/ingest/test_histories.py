@@ -1,8 +1,7 @@
-"""Random histories of a bucket, with everything that may happen to its events.
+"""In random histories, an ingest never applies an older state after a newer one, and ends up matching its bucket.
 
-Events are shuffled, duplicated, delayed and dropped; two ingesters are at work inside of one another; processes die and
-answers are lost at any call. The bucket itself remembers in which order its states were true, and judges: no effect of
-an older state after a newer one, and after reconciliation the target is what the bucket is.
+Events are shuffled, duplicated, delayed, and dropped. Two ingesters overlap, and any call can crash or lose its
+response. The fake bucket records the true order of its states, and a reconciliation runs at the end.
 """
 
 from __future__ import annotations
@@ -258,14 +257,14 @@ def test_a_backdated_expiry_never_replaces_a_newer_state() -> None:
 
 
 class _NoCondition(InMemoryLedger):
-    """Writes whatever was read."""
+    """A deliberately broken ledger that ignores the conditions of its writes."""
 
     def matches(self, present: LedgerRow | None, seen: str | None) -> bool:  # noqa: ARG002 - the fake's
         return True
 
 
 class _NoTombstones(InMemoryLedger):
-    """Forgets what was removed."""
+    """A deliberately broken ledger that doesn't record deletions."""
 
     def write(self, row: LedgerRow, **options: Any) -> Any:
         reply = super().write(row, **options)

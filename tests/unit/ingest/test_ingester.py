@@ -1,4 +1,4 @@
-"""What an ingester makes of each event: the ledger's rules, one arrow each, and the ends of a message."""
+"""How an ingester changes the ledger for each kind of event, and what then happens to the message."""
 
 from __future__ import annotations
 

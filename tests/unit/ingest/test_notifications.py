@@ -1,4 +1,4 @@
-"""Every form and kind of S3's notifications, from recorded samples; keys in round trips."""
+"""Recorded S3 notifications of every form and kind are parsed, and object keys are decoded correctly."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Two ingesters and one object: every interleaving of their calls to the outside."""
+"""Two ingesters that process one object get the right result in every interleaving of their calls."""
 
 from __future__ import annotations
 

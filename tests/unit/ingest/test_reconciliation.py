@@ -1,4 +1,4 @@
-"""Bucket against ledger: what differs, in flat memory, resumed anywhere, at a limited rate."""
+"""Reconciliation finds the differences between a bucket and its ledger, in constant memory, and can resume anywhere."""
 
 from __future__ import annotations
 
@@ -417,7 +417,7 @@ def test_reconciliation_derives_the_fifo_message_group_from_the_bucket_and_objec
 
 
 class _Many:
-    """A bucket of so many objects, and its ledger, none of which is kept; one in ten thousand differs."""
+    """A large generated bucket and its ledger, which aren't kept in memory. One object in 10,000 differs."""
 
     def __init__(self, count: int) -> None:
         self.count = count

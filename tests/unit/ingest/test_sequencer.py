@@ -1,4 +1,4 @@
-"""The order of the events of one key: minio/minio#18272."""
+"""Sequencers put one key's events in order. See minio/minio#18272."""
 
 from __future__ import annotations
 

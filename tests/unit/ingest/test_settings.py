@@ -1,4 +1,4 @@
-"""Settings of an ingest, what its functions import, and what they are put together from."""
+"""An ingest's settings are validated, and its functions import and connect the right parts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which deployment a command is about: named, configured by environment variables, or the only one there is."""
+"""A command selects a function by name, by environment variables, or because it's the only one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands ``claim-check dlq``: what they print, and exit codes that a script can use. On fakes."""
+"""The output and exit codes of the ``claim-check dlq`` commands, on fakes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The limits of a redrive hold in every stretch of time."""
+"""A redrive stays within its rate limits over every interval."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which gaps of a search are shown to people."""
+"""``claim-check find`` reports the relevant gaps in its search."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Which rows of the inbox an id means."""
+"""How an ID is matched to inbox rows."""
 
 from __future__ import annotations
 

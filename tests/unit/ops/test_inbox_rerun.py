@@ -1,4 +1,4 @@
-"""``claim-check inbox rerun``: completed events are processed again, each once, whatever dies in between."""
+"""``claim-check inbox rerun`` processes each completed event once more, even if it's interrupted."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def lazy(_message: Message, _tx: Transaction) -> None:
 
 
 class Inbox(FakeInboxReader):
-    """Reads and writes the rows of a world."""
+    """Reads and writes the in-memory inbox rows."""
 
     world: DlqWorld
 
@@ -45,7 +45,7 @@ class Inbox(FakeInboxReader):
 
 
 class Command:
-    """The command, on fakes; events were completed without their work before `DEPLOYED`."""
+    """Runs the command on fakes, where a faulty handler completed events before `DEPLOYED`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *, fifo: bool = False) -> None:
         """Put the fakes in the place of AWS."""

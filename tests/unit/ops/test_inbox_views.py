@@ -1,4 +1,4 @@
-"""What is shown of an inbox row, and what never is."""
+"""Which fields of an inbox row the CLI shows, and which it hides."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an installation gives: the command names a missing extra, and finds a CDK command line."""
+"""The CLI names a missing extra, and finds the CDK CLI."""
 
 from __future__ import annotations
 

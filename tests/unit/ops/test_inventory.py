@@ -1,4 +1,4 @@
-"""A command makes each read of what is deployed once, and a command that keeps running reads again for each refresh."""
+"""A command looks up the deployed resources only once, or once for each refresh if it keeps running."""
 
 import json
 from collections import Counter

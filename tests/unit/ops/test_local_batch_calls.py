@@ -1,4 +1,4 @@
-"""Batch calls of SQS where an emulator asks for actions that AWS does not have."""
+"""SQS batch calls work although the emulator checks for IAM actions that AWS doesn't have."""
 
 from __future__ import annotations
 

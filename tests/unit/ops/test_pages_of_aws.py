@@ -1,4 +1,4 @@
-"""A page of an answer of AWS can be empty although it is not the last one."""
+"""Commands keep paginating after AWS returns an empty page."""
 
 from __future__ import annotations
 

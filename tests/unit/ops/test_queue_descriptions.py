@@ -1,4 +1,4 @@
-"""Descriptions of queues, and errors where SQS refuses or does not answer."""
+"""Reading a queue's attributes, and the errors if SQS rejects the request or doesn't respond."""
 
 from __future__ import annotations
 

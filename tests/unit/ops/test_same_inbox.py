@@ -1,4 +1,4 @@
-"""Two names of one inbox are told from the names of two."""
+"""The CLI can tell whether two names refer to the same inbox."""
 
 import pytest
 

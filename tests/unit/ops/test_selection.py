@@ -1,4 +1,4 @@
-"""Commands select what was named: not what another consumer, tenant or error has."""
+"""Commands select only the named consumer, tenant, or error."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ WHO = ["--tenant", "t-1", "--type", "DocumentUploaded"]
 
 
 class Command:
-    """The command, whose producer is one on fakes."""
+    """Runs ``claim-check send`` with a producer on fakes."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.world = SenderOnFakes()

@@ -1,4 +1,4 @@
-"""Files as events: everything is checked before anything is sent; what became of each is known, in order."""
+"""``send`` checks all files before it sends any, and reports each one's result in order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What ``claim-check status`` finds to need attention."""
+"""The problems that ``claim-check status`` detects."""
 
 from __future__ import annotations
 

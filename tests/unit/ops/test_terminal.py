@@ -1,4 +1,4 @@
-"""What commands print: nothing from outside can control the terminal, or look like more than it is."""
+"""Untrusted text in the CLI's output can't control the terminal, or pass for the CLI's own output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``claim-check verify`` that is interrupted."""
+"""``claim-check verify`` cleans up after an interrupt, and when another reader holds its message."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A row keeps why its destination did not take it, and nothing of its message."""
+"""An outbox row records why its destination rejected it, without quoting the message."""
 
 import pytest
 

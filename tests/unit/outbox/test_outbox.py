@@ -1,4 +1,4 @@
-"""The outbox: staging with a domain write, the relay's claims and failures, the sweep, the stream."""
+"""How an outbox stages events with an application's writes, and how its relay and sweep send them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Large payloads in parts: side by side, each checked, completed only where nothing is, aborted on failure."""
+"""A multipart upload sends checksummed parts concurrently, never overwrites an object, and is aborted on failure."""
 
 from __future__ import annotations
 
@@ -184,7 +184,7 @@ def test_every_kind_of_payload_arrives_whole(kind: str, parallel: int, tmp_path:
 
 
 class Pipe(io.RawIOBase):
-    """It cannot seek."""
+    """A stream that can't seek."""
 
     def __init__(self, content: bytes) -> None:
         super().__init__()
@@ -418,7 +418,7 @@ def test_a_failed_multipart_upload_is_aborted_only_after_all_part_uploads_have_s
     setup, begun, arrived = Setup(parallel=2), threading.Event(), list[int]()
 
     class OneFails(InMemoryObjects):
-        """Refuses the second part while the first is on its way."""
+        """Rejects the second part while the first is still being uploaded."""
 
         def upload_part(self, *, body: IO[bytes], number: int, **_: Any) -> UploadedPart:
             """Read for minutes, or refuse."""
@@ -470,7 +470,7 @@ def test_ctrl_c_stops_parts_in_flight_and_aborts_the_upload(monkeypatch) -> None
     """The main thread waits for parts that would take minutes: an interrupt stops them, and the upload is aborted."""
 
     class Slow(InMemoryObjects):
-        """Takes a byte now and then."""
+        """A store that reads an upload very slowly."""
 
         def upload_part(self, *, body: IO[bytes], **_: Any) -> UploadedPart:
             """Read for minutes."""

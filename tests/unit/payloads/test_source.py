@@ -1,4 +1,4 @@
-"""One face for bytes, paths and files; flat memory; the caller's file is left where it stood."""
+"""Bytes, paths, and files are read alike, in constant memory, and the caller's file keeps its position."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MAX = 10_000_000
 
 
 class OneWay(io.RawIOBase):
-    """A pipe: it cannot seek."""
+    """A stream that can't seek, like a pipe."""
 
     def __init__(self, content: bytes) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""Payloads alone: what a claim carries through a message, and what a forged one cannot do."""
+"""`PayloadStore` claims survive a trip through a message, and forged claims are rejected."""
 
 from __future__ import annotations
 

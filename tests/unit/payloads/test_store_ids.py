@@ -1,4 +1,4 @@
-"""Ids of a payload store that are no text."""
+"""How `PayloadStore` treats IDs that aren't strings."""
 
 from uuid import UUID
 

@@ -20,7 +20,7 @@ from claim_check.payloads.verified_stream import VerifiedStream
 
 @dataclass
 class Body:
-    """A body that hands out its content in pieces of given sizes, then breaks if it shall."""
+    """A response body that returns pieces of the given sizes, and can then fail."""
 
     content: bytes
     pieces: list[int] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Deterministic keys, conditional writes, what 412 and 409 mean."""
+"""Payloads get deterministic keys and conditional writes, and S3's 412 and 409 responses are handled."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The benchmarks' runner: limits, exit code, what cannot be measured. Nothing is measured here."""
+"""The benchmark runner's limits, exit code, and unavailable measurements. These tests time nothing."""
 
 import io
 import json

@@ -1,4 +1,4 @@
-"""The checkout: the `constructs/` trap, what must never be committed, and exact pins."""
+"""The repository pins exact versions, commits no unwanted files, and doesn't hide the `constructs` package."""
 
 import re
 import shutil

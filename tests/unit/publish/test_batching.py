@@ -1,4 +1,4 @@
-"""Calls hold ten messages, or as many as fit."""
+"""Messages are packed into calls of ten, or as many as fit."""
 
 from __future__ import annotations
 

@@ -90,7 +90,7 @@ class Bucket:
 
 
 class History:
-    """One bucket, two subscribers, and what happens to them."""
+    """A bucket with two subscribers, and the random actions that a history applies to them."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)

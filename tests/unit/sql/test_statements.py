@@ -1,4 +1,4 @@
-"""Which texts end a transaction, and which may outlast it."""
+"""Which SQL statements end a transaction, and which have effects that can outlast it."""
 
 import tracemalloc
 

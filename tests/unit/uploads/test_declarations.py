@@ -1,4 +1,4 @@
-"""Each declaration gets an answer, and what is granted can be confirmed."""
+"""Every declared upload gets a response, and every granted one can be confirmed."""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""The retries of a webhook end after one time, whatever the breaker does."""
+"""A webhook's retries end at the same deadline, whatever the circuit breaker does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A stop gives handlers notice and time, and is no failure of their messages."""
+"""A stopping worker gives its handlers notice and time, and doesn't count the stop as a failed attempt."""
 
 import pytest
 

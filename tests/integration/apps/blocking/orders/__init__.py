@@ -1,1 +1,1 @@
-"""Orders whose poison blocks its group."""
+"""The handler of the blocking app."""

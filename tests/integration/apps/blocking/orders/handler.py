@@ -1,4 +1,4 @@
-"""Orders per customer, in order: one that needs what is not there yet blocks its customer, and nobody else."""
+"""Processes each customer's orders in sequence. An order for a missing article blocks only that customer."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class NoSuchArticle(PermanentError):
-    """Waiting does not help: a person must add the article."""
+    """The article is missing until an operator adds it."""
 
     code = "NoSuchArticle"
 

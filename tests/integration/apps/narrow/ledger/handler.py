@@ -1,4 +1,4 @@
-"""Handlers that use every right that a pipeline can give them on a table of their own, and none."""
+"""Handlers that use either all of the table permissions that a pipeline can grant, or none."""
 
 from __future__ import annotations
 
