@@ -1,4 +1,4 @@
-"""With real adapters, the producer and its Lambda entry point make the expected requests and send the right messages."""
+"""With real adapters, the producer and its entry point make the expected requests and send the right messages."""
 
 from __future__ import annotations
 
