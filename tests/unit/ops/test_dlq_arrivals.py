@@ -193,3 +193,8 @@ def test_a_read_without_a_count_ends_too(world):
             seen += [delivery.sqs_message_id for delivery in window]
             reader.keep()
     assert (seen[0], reader.backlog.is_over) == (old, True)
+
+
+def test_a_preview_that_cannot_see_a_whole_group_says_that_go_deletes_more(world, command):
+    world.dead(25)
+    assert ("--go can also delete" in command.run(*DELETE, code=int(world.fifo))) == world.fifo

@@ -78,3 +78,12 @@ def test_a_preview_warns_of_a_canary_that_has_moved_to_the_end(tmp_path, monkeyp
         world.clock.advance(1)
     assert "inbox rerun --id event-1 --tenant t-1" in world.redrive_with(broken, max_attempts=1).stopped
     assert Command(world, tmp_path, monkeypatch).run("redrive", "--json")["outOfOrder"] == world.dead_ids()[:3]
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+def test_the_last_line_after_a_failed_canary_does_not_advise_losing_the_order(tmp_path, monkeypatch, fifo):
+    world = DlqWorld(fifo=fifo)
+    world.dead(2)
+    world.work_with(broken, max_attempts=1)
+    printed = " ".join(Command(world, tmp_path, monkeypatch).run("redrive", "--go", code=1).split())
+    assert printed.endswith("or its group loses its order." if fifo else "run the same command again.")
