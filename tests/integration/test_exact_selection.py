@@ -41,7 +41,7 @@ from tests.support.deployed import run_command
 from tests.support.effort import effort
 from tests.support.shared_pipelines import PIPELINES, SharedPipelines, identity_of, row_key
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.usefixtures("short_dlq_polls")]
 
 TENANTS = ("acme", "acme-eu", "-")
 IDS = ("1001", "10011", "100", "1")

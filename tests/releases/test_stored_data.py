@@ -10,6 +10,7 @@ import time
 import zipfile
 from collections import Counter
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 import psycopg
@@ -29,7 +30,7 @@ from tests.releases.stored_samples import SCENARIOS, SQL_SCENARIOS, create_datab
 from tests.support.effort import EVERYTHING
 from tests.support.stored_data import CONSUMER, TENANT, UPLOAD, Pipeline, Rejected, declaration, event
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.usefixtures("short_dlq_polls")]
 
 RELEASES = {folder.parent.name: folder for folder in sorted(Path(__file__).parent.glob("*/stored"))}
 HOUR = 3600
@@ -59,6 +60,7 @@ def of_each_release(name):
     return pytest.mark.parametrize("pipeline", paths.values(), ids=ids, indirect=True)
 
 
+@cache
 def format_of(sample):
     """A sample without what differs between two recordings by one release."""
     return VARYING.sub(lambda match: f"<{match.lastgroup}>", sample)

@@ -28,7 +28,7 @@ from tests.support.deployed import run_command
 from tests.support.effort import boundaries_of, sampled
 from tests.support.shared_pipelines import SharedPipelines, row_key
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("short_dlq_polls")]
 
 DEAD_LETTER = {"queue", "archive", "dead-lettered row"}
 EVENT = DEAD_LETTER | {"inbox", "outbox", "payload", "upload"}

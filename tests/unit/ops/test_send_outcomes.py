@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 from claim_check.errors import PermanentError, PublishError, ReadRefused, Unavailable
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
+from claim_check.retry import Backoff
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.states.settings import StateSettings
 from claim_check_ops.cli import app
@@ -61,6 +62,7 @@ class Command:
         writer = PayloadWriter(self.world.objects, bucket=BUCKET, before_send_seconds=60, runtime=runtime)
         producer = Producer(writer, self.world.queue, queue_url=self.world.queue_url, runtime=runtime, parallel=1)
         monkeypatch.setattr("claim_check_ops.send._producer", lambda _: producer)
+        monkeypatch.setattr("claim_check_ops.send_outcomes._OUTCOME_POLLING", Backoff(base=0.001, cap=0.001))
         monkeypatch.setattr(Inventory, "functions", property(lambda _: self._functions()))
         monkeypatch.setattr(Inventory, "named", lambda _, name: self._functions(name))
         monkeypatch.setattr("claim_check.aws.wiring.inbox_table", self._inbox_table)
