@@ -10,6 +10,7 @@ import json
 import types
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING, dataclass, fields, is_dataclass
+from functools import cache
 from typing import Annotated, Any, ClassVar, Final, Literal, Self, Union, get_args, get_origin, get_type_hints
 
 from claim_check._former import current_variables
@@ -72,9 +73,12 @@ class Settings:
         return f"{cls.prefix}{name.upper()}"
 
 
+_type_hints = cache(get_type_hints)
+
+
 def _kinds(cls: Any) -> dict[str, Any]:
     names = {field.name for field in fields(cls)} if is_dataclass(cls) else cls._fields
-    return {name: kind for name, kind in get_type_hints(cls, include_extras=True).items() if name in names}
+    return {name: kind for name, kind in _type_hints(cls, include_extras=True).items() if name in names}
 
 
 def _written(value: object) -> str:
