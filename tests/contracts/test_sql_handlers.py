@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from random import Random
-from threading import Thread
 from typing import Any, TypeAlias
 
 import psycopg
@@ -46,11 +46,8 @@ def within(enter: Callable[[Any], Any], *steps: Step) -> Step:
 
 def in_a_thread(connection: Any, new: Iterator[int]) -> list[int]:
     """Insert a row from another thread."""
-    found: list[int] = []
-    thread = Thread(target=lambda: found.extend(insert(connection, new)))
-    thread.start()
-    thread.join()
-    return found
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(insert, connection, new).result()
 
 
 def copy(connection: Any, new: Iterator[int]) -> list[int]:
@@ -107,6 +104,7 @@ STEPS: tuple[Step, ...] = (
     within(lambda one: one.pipeline(), insert, insert),
     within(lambda one: one.pipeline(), insert, fail),
     within(lambda one: one.cursor("rows"), insert),
+    in_a_thread,
     copy,
     stop_reading,
     undo,
