@@ -5,7 +5,6 @@ traffic, in orders that put each resource as early and as late as it can be. Aft
 events and files, which must not be applied again. To test another change, add it to ``cases.py``.
 """
 
-import shutil
 from dataclasses import replace
 
 import pytest
@@ -15,11 +14,9 @@ from tests.changes.app import Version
 from tests.changes.cases import CASES
 from tests.changes.drill import DrillFailed, check_grants, check_traffic
 from tests.support.effort import EVERYTHING
+from tests.support.programs import needs
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 SAMPLE = {"9-to-12-partners", "wider-subscription", "isolate-tenants", "add-key", "upgrade", "one-message"}
 CHOSEN = [name for name in CASES if EVERYTHING or name in SAMPLE]

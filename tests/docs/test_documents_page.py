@@ -28,6 +28,7 @@ from claim_check_ops.local import EmbeddedAws
 from tests.support.deployed import deploy
 from tests.support.documents import noise
 from tests.support.pages import EXAMPLES, synthesize
+from tests.support.programs import needs
 
 EXAMPLE = EXAMPLES / "documents"
 ORDERS = [{"id": f"o-{number}", "cents": number} for number in range(1, 201)]
@@ -136,6 +137,7 @@ def rejection(example, event_type, content):
 
 
 @pytest.mark.integration
+@needs("openssl")
 def test_the_deployed_app_handles_every_format_with_its_own_libraries_and_grants(good, tmp_path, monkeypatch):
     synthesize(EXAMPLE / "app.py", tmp_path, {"claim-check:local": "true"})
     with EmbeddedAws(enforce_iam=True) as aws:

@@ -9,7 +9,6 @@ import json
 import os
 import re
 import shlex
-import shutil
 import subprocess
 import sys
 import time
@@ -29,6 +28,7 @@ from demo.waiting import wait_until
 from tests.support.browser import Browser
 from tests.support.deployed import run_command
 from tests.support.pages import DOCS
+from tests.support.programs import needs
 from tests.support.shop import Shop, order
 
 pytestmark = pytest.mark.integration
@@ -59,7 +59,7 @@ def shop(large_shop: Shop) -> Shop:
     return large_shop
 
 
-@pytest.mark.skipif(shutil.which("tmux") is None, reason="tmux is not installed")
+@needs("tmux")
 def test_no_word_is_split_across_lines_in_an_80_column_terminal(shop: Shop) -> None:
     def tmux(*arguments: str) -> str:
         command = ["tmux", "-S", "socket", "-f", os.devnull, "-u", *arguments]

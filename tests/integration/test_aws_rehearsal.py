@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shlex
-import shutil
 import signal
 import subprocess
 from contextlib import contextmanager
@@ -20,11 +19,9 @@ from tests.aws.checks import PHASES
 from tests.aws.deployment import is_busy
 from tests.aws.names import RUN_NAME
 from tests.support.pages import ROOT
+from tests.support.programs import needs
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 ACCOUNT = f"ACCOUNT={ACCOUNT_ID}"
 ASSETS = f"cdk-hnb659fds-assets-{ACCOUNT_ID}-{REGION}"

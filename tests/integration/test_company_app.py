@@ -1,7 +1,5 @@
 """A company's app with its own topic, key, log group, lock file, and 30 partners, with IAM enforced."""
 
-import shutil
-
 import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_iam as iam
@@ -18,13 +16,11 @@ from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from tests.support.deployed import deploy
 from tests.support.pages import EXAMPLES
+from tests.support.programs import needs
 from tests.support.templates import findings, flags
 from tests.support.wheels import make_wheel, write_files
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(shutil.which("openssl") is None, reason="enforced IAM needs openssl"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 PYPROJECT = """
 [project]

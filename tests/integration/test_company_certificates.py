@@ -14,6 +14,7 @@ import pytest
 import trustme
 
 from claim_check_ops.local import CdkCli, CdkCliError, EmbeddedAws, cdk_cli
+from tests.support.programs import needs
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -49,7 +50,9 @@ def company(tmp_path_factory):
         server.shutdown()
 
 
-@pytest.fixture(scope="module", params=[False, True], ids=["default", "enforce_iam"])
+@pytest.fixture(
+    scope="module", params=[False, pytest.param(True, marks=needs("openssl"))], ids=["default", "enforce_iam"]
+)
 def aws(request):
     with EmbeddedAws(enforce_iam=request.param) as emulator:
         yield emulator

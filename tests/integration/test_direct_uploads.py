@@ -25,6 +25,7 @@ from claim_check_ops.local import EmbeddedAws
 from demo.deployment import variables_of
 from demo.direct_uploads import OUTPUT, DirectUploads, declaration
 from demo.waiting import wait_until
+from tests.support.programs import needs
 from tests.support.settling import settle
 
 pytestmark = pytest.mark.integration
@@ -286,7 +287,10 @@ def _run(client: Client, tmp_path: Path, *command: str) -> dict[str, Any]:
     "command",
     [
         [sys.executable, str(EXAMPLES / "upload_file.py"), "API", "FILE", TENANT, "ID"],
-        ["bash", str(EXAMPLES / "upload_file.sh"), "API", "FILE", "application/pdf", TENANT, "ID"],
+        pytest.param(
+            ["bash", str(EXAMPLES / "upload_file.sh"), "API", "FILE", "application/pdf", TENANT, "ID"],
+            marks=needs("curl", "jq"),
+        ),
     ],
     ids=["python", "curl"],
 )
@@ -299,6 +303,7 @@ def test_documented_clients_upload_a_file_and_are_safe_to_rerun(
     client.await_processed()
 
 
+@needs("curl", "jq")
 def test_the_curl_client_says_why_a_request_was_rejected(client: Client) -> None:
     command = ["bash", str(EXAMPLES / "upload_file.sh"), client.uploads.url, __file__, "text/plain", "no tenant", "id"]
     environment = client.aws.process_environment(os.environ)

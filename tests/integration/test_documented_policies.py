@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shlex
-import shutil
 import time
 import uuid
 from dataclasses import replace
@@ -46,12 +45,10 @@ from tests.releases.surface import commands
 from tests.support.deployed import deploy, run_command
 from tests.support.documented_policies import DocumentedPolicies
 from tests.support.https_server import https_server
+from tests.support.programs import needs
 from tests.support.shop import Shop, order
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 DROPS = "partner-drops"
 ORDERS = "--consumer shop/orders"

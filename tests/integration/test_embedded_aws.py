@@ -17,6 +17,7 @@ import pytest
 from claim_check_ops.local import CdkCli, CdkCliError, EmbeddedAws, EmbeddedAwsError
 from demo.waiting import wait_until
 from tests.support.cloudformation import DeployedStack, DeploymentError, deploy_assembly
+from tests.support.programs import needs
 
 pytestmark = pytest.mark.integration
 
@@ -37,8 +38,6 @@ def stack(embedded_aws: EmbeddedAws, assembly: Path) -> DeployedStack:
 @pytest.fixture(scope="module")
 def enforcing(assembly: Path) -> Iterator[tuple[EmbeddedAws, DeployedStack]]:
     """An emulator that enforces IAM, with the scratch stack in it."""
-    if shutil.which("openssl") is None:
-        pytest.skip("openssl is not installed")
     with EmbeddedAws(enforce_iam=True) as aws:
         yield aws, deploy_assembly(aws, assembly)["Scratch"]
 
@@ -92,31 +91,30 @@ def test_parent_environment_does_not_leak_into_functions(assembly: Path, monkeyp
     assert not {"LEAKED_SECRET", "AWS_PROFILE_OF_SOMEBODY"} & set(printed["environment"])
 
 
+@needs("openssl")
 def test_enforce_iam_denies_calls_that_the_role_does_not_allow(enforcing: tuple[EmbeddedAws, DeployedStack]) -> None:
     aws, stack = enforcing
     assert aws.endpoint_url.startswith("https://")
     assert send(aws, stack, "hello")["closed"] == "AccessDenied"
 
 
+@needs("lsof")
 def test_emulator_listens_on_loopback_only(embedded_aws: EmbeddedAws) -> None:
-    if shutil.which("lsof") is None:
-        pytest.skip("lsof is not installed")
     port = embedded_aws.endpoint_url.rpartition(":")[2]
     command = ["lsof", "-nP", "-a", "-p", str(embedded_aws.pid), "-iTCP", "-sTCP:LISTEN", "-Fn"]
     fields = subprocess.check_output(command, text=True).splitlines()
     assert {field[1:] for field in fields if field.startswith("n")} == {f"127.0.0.1:{port}"}
 
 
+@needs("ps")
 def test_stop_removes_all_processes_and_files(assembly: Path) -> None:
-    aws = EmbeddedAws()
-    aws.start()
-    send(aws, deploy_assembly(aws, assembly)["Scratch"], "hello")
-    session, folder = aws.pid, aws.folder
-    assert len(groups_of(session)) > 1
-    aws.stop()
-    aws.stop()
-    assert not aws.running
-    assert not folder.exists()
+    with EmbeddedAws() as aws:  # stops it a second time, and even if an assertion fails
+        send(aws, deploy_assembly(aws, assembly)["Scratch"], "hello")
+        session, folder = aws.pid, aws.folder
+        assert len(groups_of(session)) > 1
+        aws.stop()
+        assert not aws.running
+        assert not folder.exists()
     wait_until(lambda: not groups_of(session), what="the end of its processes")
     with pytest.raises(EmbeddedAwsError, match="not running"):
         _ = aws.endpoint_url
@@ -125,7 +123,7 @@ def test_stop_removes_all_processes_and_files(assembly: Path) -> None:
 def groups_of(session):
     """The process groups of a session's processes. Each function has its own group."""
     groups = set()
-    for pid in map(int, subprocess.check_output(["/bin/ps", "-A", "-o", "pid="]).split()):
+    for pid in map(int, subprocess.check_output(["ps", "-A", "-o", "pid="]).split()):  # noqa: S607 - any ps will do
         with suppress(ProcessLookupError, PermissionError):
             if os.getsid(pid) == session:
                 groups.add(os.getpgid(pid))
@@ -141,6 +139,7 @@ def test_emulator_can_be_restarted_but_not_started_while_running() -> None:
                 aws.start()
 
 
+@needs("ps")
 def test_emulator_exits_when_its_parent_is_killed() -> None:
     program = (
         "import sys\n"

@@ -9,7 +9,6 @@ from __future__ import annotations
 import importlib.util
 import json
 import re
-import shutil
 import sys
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -38,12 +37,10 @@ from tests.support.cloudformation import DeployedStack
 from tests.support.deployed import deploy
 from tests.support.effort import sampled
 from tests.support.pages import run_app
+from tests.support.programs import needs
 from tests.support.templates import flags
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 ROOT: Final = Path(__file__).parents[2]
 PAGE: Final = Path(__file__).with_name("enforced_roles.md")

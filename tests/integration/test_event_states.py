@@ -1,7 +1,6 @@
 """`EventStates` for deployed stacks, and its grant where IAM is enforced."""
 
 import json
-import shutil
 
 import pytest
 from aws_cdk import App, Stack
@@ -21,11 +20,9 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 from demo.waiting import wait_until
 from tests.support.inbox_rows import row_of
+from tests.support.programs import needs
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 KEY = tables.inbox_key(consumer="Invoicing", tenant_id="t-1", idempotency_key="order-1")
 

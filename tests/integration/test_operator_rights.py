@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -25,14 +24,12 @@ from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 from demo.waiting import wait_until
 from tests.support.harness import Fakes
 from tests.support.inbox_rows import row_of
+from tests.support.programs import needs
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 CONSUMER = "documents"
 DENIED = {"AccessDenied", "AccessDeniedException"}

@@ -5,7 +5,6 @@ The servers use TLS, because it changes what Node.js counts as activity on a soc
 
 import json
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -13,11 +12,9 @@ import pytest
 
 from tests.support.make import make
 from tests.support.pages import ROOT
+from tests.support.programs import needs
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl to create a certificate"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 DRIVER = Path(__file__).with_name("typescript_failures.mjs")
 CREATE_CERTIFICATE = (

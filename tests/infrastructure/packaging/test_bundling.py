@@ -24,6 +24,7 @@ import pytest
 
 from claim_check_cdk.packaging import bundling, uv, wheels
 from claim_check_cdk.packaging.bundling import Bundle, BundlingError, bundle
+from tests.support.programs import needs
 from tests.support.wheels import UseRuntime, make_wheel
 
 pytestmark = pytest.mark.slow
@@ -194,7 +195,7 @@ def test_an_interrupted_build_leaves_no_partial_files(tmp_path: Path, monkeypatc
 
 
 @pytest.mark.usefixtures("runtime")
-@pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed")
+@needs("git")
 def test_git_ignores_the_build_folder(tmp_path: Path) -> None:
     subprocess.run(["git", "init", "--quiet", str(tmp_path)], check=True)  # noqa: S607 - the developer's git
     bundle(build_dir=tmp_path / "build")

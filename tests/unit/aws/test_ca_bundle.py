@@ -18,11 +18,9 @@ from claim_check.aws import wiring
 from claim_check.aws.ca_bundle import read_ca_bundle_once
 from claim_check.aws.session import Clients
 from claim_check.settings import ConsumerSettings
+from tests.support.programs import needs
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
-]
+pytestmark = [pytest.mark.integration, needs("openssl")]
 
 PAYLOAD = bytes(10)
 
