@@ -38,7 +38,8 @@ def no_stray_threads(seconds: float = PATIENCE_SECONDS / 2) -> Iterator[None]:
         if not mistakes and (running := _wait_for_new_threads(earlier, seconds)):
             mistakes.append(
                 f"{os.fsdecode(name)} was removed while these threads ran: {running}. "
-                "Fix: set variables before the threads start, and remove them after they end."
+                "Fix: set variables before the threads start, and remove them after they end. If the test calls "
+                "run_command, start the threads inside command_environment, and pass both the same variables."
             )
         unsetenv(name)
 
