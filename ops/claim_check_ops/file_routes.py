@@ -6,7 +6,6 @@ Rules are looked up by their target, so it doesn't matter how many rules there a
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
@@ -92,7 +91,7 @@ def _faults_of_bucket(
     unserved = [one for one in locations if not any(rule.is_enabled and rule.selects(one) for rule in rules)]
     for rule in rules:
         if selected := list(filter(rule.selects, unserved)):
-            command = suggest_aws(f"aws events enable-rule --name {shlex.quote(rule.name)}")
+            command = suggest_aws("aws events enable-rule --name {}", rule.name)
             yield RouteFault(f"{_files(selected)} don't arrive: their EventBridge rule is disabled", command)
     if without_rule := [one for one in unserved if not any(rule.selects(one) for rule in rules)]:
         yield RouteFault(

@@ -12,7 +12,8 @@ _COMPONENT: Final = frozenset({"--component", "--consumer", "--function", "--ing
 """The options that select a component. ``--database`` is left out, because its URL can contain a password."""
 
 _QUEUE: Final = frozenset({"--archive-bucket", "--dlq-url", "--no-archive", "--source-queue"})
-_AWS_CALL: Final = re.compile(r"(?:^|(?<=\$\())aws(?= )")
+_AWS_CALL: Final = re.compile(r"""(?P<quoted>'[^']*'|"'")|(?:^|(?<=\$\())aws(?= )""")
+"""Also matches what `shlex` has quoted, so that a value is never mistaken for a call."""
 
 
 def suggest(command: str, /, *arguments: str, selector: str | None = None, **options: object) -> str:
@@ -39,8 +40,12 @@ def suggest(command: str, /, *arguments: str, selector: str | None = None, **opt
     return shlex.join(["claim-check", *target, *words, *_inherited(wanted.difference(words), _parameters_of(words))])
 
 
-def suggest_aws(line: str) -> str:
-    """Point each ``aws`` call in a command line at the running command's emulator, or its profile and Region."""
+def suggest_aws(template: str, /, *values: object) -> str:
+    """Return a command line whose ``aws`` calls use the running command's emulator, or its profile and Region.
+
+    Each ``{}`` in the template is replaced with a shell-quoted value.
+    """
+    line = template.format(*(shlex.quote(str(value)) for value in values))
     current = running_command()
     if current.local:
         return aws_for_emulator(line, os.environ["AWS_ENDPOINT_URL"], os.environ.get("AWS_DEFAULT_REGION"))
@@ -54,7 +59,7 @@ def aws_for_emulator(line: str, endpoint_url: str, region: str | None) -> str:
 
 def _with_aws_options(line: str, **options: object) -> str:
     start = shlex.join(["aws", *_as_words(options)])
-    return _AWS_CALL.sub(lambda _: start, line)
+    return _AWS_CALL.sub(lambda found: found["quoted"] or start, line)
 
 
 def _parameters_of(words: Sequence[str]) -> Sequence[Any]:

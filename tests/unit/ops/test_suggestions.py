@@ -73,7 +73,10 @@ def faults_in(node):
     is_docstring = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
     if called == "suggest":
         yield from faults_in_call(node)
-    elif called != "suggest_aws" and not is_docstring:
+    elif called == "suggest_aws":
+        if COMPUTED in text_of(node.args[0]):
+            yield "a value in the template isn't quoted"
+    elif not is_docstring:
         yield from faults_in_text(text_of(node))
         for child in ast.iter_child_nodes(node):
             yield from faults_in(child)
@@ -98,6 +101,7 @@ def test_no_suggestion_is_built_by_hand_or_names_an_unknown_option():
         'suggest("dlq purge")',
         'suggest("status", tenant=tenant)',
         'suggest(f"dlq show {unquoted}")',
+        'suggest_aws(f"aws logs tail {unquoted}")',
     ],
 )
 def test_the_check_finds_a_planted_fault(source):
