@@ -102,7 +102,7 @@ def _outboxes(inventory: Inventory, bucket: str, on_skipped: Callable[[str], Non
                 on_skipped(
                     f"{left_out} for destination {name}, because another outbox has a destination with that name. "
                     "Its pending events may be listed as lost, and their payloads aren't checked. Before you "
-                    f"republish an event, look for it with {suggest('outbox list', selector='')}."
+                    f"republish an event, look for it with `{suggest('outbox list', selector='')}`."
                 )
     return tables
 

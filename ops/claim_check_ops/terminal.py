@@ -46,6 +46,10 @@ AsJson = Annotated[bool, typer.Option("--json", help="Print JSON.")]
 json_editor = ContextVar[Callable[[dict[str, Any]], object] | None]("json_editor", default=None)
 """An optional hook that edits a copy of each JSON document before the current command prints it."""
 
+INLINE_COMMAND: Final = re.compile(r"""`(?:claim-check|aws) (?:'[^']*'|"[^"]*"|[^`'"])*`""")
+"""Matches a command between backticks in a sentence. Its quoted arguments can contain backticks too."""
+
+_UNBREAKABLE_SPACE: Final = "\0"  # printable text never contains it
 _UNLIMITED: Final = 1_000_000
 _UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "min"))
 _QUOTED: Final = re.compile(r""""[^"]*"|'[^']*'""")
@@ -120,13 +124,18 @@ def pasteable(command: str) -> str:
     return printable(_QUOTED.sub(requoted, command))
 
 
+def printable_prose(text: str) -> str:
+    """Make text `printable`, and each command in it `pasteable`."""
+    return printable(INLINE_COMMAND.sub(lambda command: pasteable(command[0]), text))
+
+
 def echo(line: str, *, err: bool = False) -> None:
-    """Print a line with its control characters escaped. Errors are word-wrapped if stderr is a terminal."""
+    """Print a line with its control characters escaped. In a terminal, errors are wrapped unless they're indented."""
     parts = [line]
-    if err and sys.stderr.isatty() and "\t" not in line:
+    if err and sys.stderr.isatty() and "\t" not in line and not line.startswith(" "):
         parts = wrapped(line)
     for part in parts:
-        typer.echo(printable(part), err=err)
+        typer.echo(printable_prose(part), err=err)
 
 
 def operator() -> str:
@@ -146,15 +155,19 @@ def columns() -> int:
 
 
 def wrapped(text: str, *, indent: int = 0) -> list[str]:
-    """Wrap text to the terminal's width. Lines break only at spaces, so that IDs can be copied."""
-    return textwrap.wrap(
-        printable(text),
+    """Wrap text to the terminal's width. Lines break only at spaces, so that IDs can be copied.
+
+    A command between backticks stays on one line, however long it is, because a shell would run each line separately.
+    """
+    lines = textwrap.wrap(
+        INLINE_COMMAND.sub(lambda command: command[0].replace(" ", _UNBREAKABLE_SPACE), printable_prose(text)),
         columns(),
         initial_indent=" " * indent,
         subsequent_indent=" " * (indent + 4),
         break_long_words=False,
         break_on_hyphens=False,
     )
+    return [line.replace(_UNBREAKABLE_SPACE, " ") for line in lines]
 
 
 def wrapped_command(command: str, *, indent: int) -> list[str]:
@@ -295,7 +308,7 @@ def _cell(value: object) -> Text:
         return Text(printable(value.plain), style=value.style)
     if value in {None, ""}:
         return Text(NOTHING)
-    return Text(printable(str(value)))
+    return Text(printable_prose(str(value)))
 
 
 def _title(title: str | None) -> Text | None:

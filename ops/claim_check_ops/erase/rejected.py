@@ -43,5 +43,5 @@ def rejected_rows(
             report.not_reached.append(
                 f"the copy of rejected message {row.sqs_message_id}, whose {'event ID' if row.tenant_id else 'tenant'} "
                 f"is unknown. If it is not received again, it expires at {iso(row.ttl)}. "
-                f"To check it: {export_command(row, settings)}"
+                f"To check it: `{export_command(row, settings)}`"
             )

@@ -16,6 +16,7 @@ from claim_check_ops.terminal import counted
 
 _UNITS: Final = ((86_400, "day"), (3600, "hour"), (60, "minute"))
 _CLOCKS_DIFFER_SECONDS: Final = 5
+_CODE: Final = re.compile(f"({terminal.INLINE_COMMAND.pattern}|`.+?`)")
 _SPACES_AND_JOINERS: Final = re.compile(r"[\xa0\u1680\u2000-\u200d\u202f\u205f\u3000]")
 
 
@@ -56,8 +57,9 @@ def sentence(text: str) -> str:
 
 def with_code(text: str) -> Markup:
     """Escape a message as HTML, and turn its backticks into ``<code>`` elements."""
-    escaped = str(escape(terminal.printable(text)))
-    return Markup(re.sub("`(.+?)`", r"<code>\1</code>", escaped))  # noqa: S704 - escaped above
+    parts = _CODE.split(terminal.printable_prose(text))  # prose and code alternate
+    parts[1::2] = [Markup("<code>{}</code>").format(code[1:-1]) for code in parts[1::2]]
+    return Markup().join(parts)
 
 
 def relative_time(moment: float | str) -> Markup:
