@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from rich.console import Console
@@ -14,7 +15,7 @@ from claim_check_ops import terminal
 from claim_check_ops.dlq.inbox_copies import has_message
 from claim_check_ops.inbox.rerun_views import name_events
 from claim_check_ops.inbox.restore.former import InboxComparison
-from claim_check_ops.inbox.restore.outbox_check import compare_with_outboxes
+from claim_check_ops.inbox.restore.outbox_check import OutboxComparison, compare_with_outboxes
 from claim_check_ops.inbox.restore.recovery import copy_records
 from claim_check_ops.inbox.restore.same_inbox import sameness
 from claim_check_ops.suggestions import suggest
@@ -73,9 +74,20 @@ def find_missing(former: str, wanted: CompletedEvents, events: KeptMessages) -> 
         missing = comparison.missing(wiring.inbox_table(former), events.inbox)
         if relation == "unknown" and not (missing.undone or missing.rows or missing.left_out):
             raise InvalidSetting(_MAY_BE_LIVE)
-        compare_with_outboxes(missing, events, is_named=bool(wanted.selection.ids), on_progress=show)
-        missing.overtaken = comparison.overtaken(missing, events.inbox)
-    return missing
+        outboxes = compare_with_outboxes(missing, events, is_named=bool(wanted.selection.ids), on_progress=show)
+        _warn_of_outboxes(outboxes)
+        return replace(outboxes.missing, overtaken=comparison.overtaken(outboxes.missing, events.inbox))
+
+
+def _warn_of_outboxes(outboxes: OutboxComparison) -> None:
+    if outboxes.read_error is not None:
+        terminal.echo(
+            f"Warning: An event that an outbox has staged again may be applied twice. {outboxes.read_error}", err=True
+        )
+    if outboxes.failed_count:
+        failed = counted(outboxes.failed_count, "message")
+        retry = suggest("outbox retry --all", selector="")
+        terminal.echo(f"Warning: The outbox has given up on {failed} for this consumer. Fix: run `{retry}`", err=True)
 
 
 def warn_of_risks(missing: MissingEvents, *, stages_events: bool) -> bool:
