@@ -78,8 +78,6 @@ _EXITED: Final = (
     "SystemExit at {}: the process ends, and nothing more is committed. Fix: return from the handler, or raise an error"
 )
 
-_MAX_DELAY_SECONDS: Final = MAX_RETRY_DELAY_SECONDS  # the name that the tests of earlier releases read
-
 
 def is_refunded(error: Exception) -> bool:
     """Whether an error isn't the message's fault, so that the attempt doesn't count toward ``max_attempts``."""
