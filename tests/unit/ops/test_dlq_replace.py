@@ -553,6 +553,18 @@ def test_a_finished_or_running_event_cannot_be_replaced(world, change, problem):
         world.replace(CORRECTED)
 
 
+@pytest.mark.parametrize("last_code", [None, "Erased"])
+def test_the_advice_for_a_finished_event_removes_only_its_message(world, run, last_code, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    row = world.row(world.fail())
+    world.table.rows[row.key] = replace(row, state="COMPLETED", last_code=last_code)
+    world.dead()
+    finished, other = world.dead_ids()
+    advice = run("replace", finished, world.file(CORRECTED), code=2)
+    run(*advice.split("`")[1].split()[2:], "--go")
+    assert (world.dead_ids(), world.queued()) == ([other], [])
+
+
 def test_an_event_older_than_the_inbox_ttl_cannot_be_replaced(world):
     long_ago = datetime.fromtimestamp(world.clock.now() - 2 * TTL_SECONDS, UTC)
     world.send(replace(world.envelope(), published_at=long_ago))

@@ -12,6 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from claim_check.errors import Unavailable
 from claim_check_ops import terminal
 from claim_check_ops.running_command import RunningCommand, running
 from claim_check_ops.status.next_steps import read_log, receive_from, revive_worker
@@ -104,3 +105,21 @@ def test_the_console_shows_a_command_in_a_sentence_as_one_piece_of_code(value):
     markup = with_code(f"It's <b>`Stale`. Run `{suggest('find', id=value)}`.")
     (code,) = re.fullmatch(r"It&#39;s &lt;b&gt;<code>Stale</code>. Run <code>([^<]*)</code>\.", markup).groups()
     assert pasted(html.unescape(code)) == [["claim-check", "find", "--id", value]]
+
+
+@pytest.mark.parametrize(
+    "aws_code, selection, exit_code, expected",
+    [
+        ("AccessDeniedException", "--tenant {0}", 0, "erase --id ID --tenant {0}"),
+        ("AccessDeniedException", "--tenant {0} --tenant other", 0, "erase --id ID --tenant TENANT"),
+        ("AccessDeniedException", "--reason HandlerFailed", 0, "erase --id ID --tenant TENANT"),
+        ("ThrottlingException", "--tenant {0}", 1, "dlq delete --id ID --tenant {0}"),
+    ],
+)
+def test_the_advice_about_a_copy_selects_one_event(tmp_path, monkeypatch, *, aws_code, selection, exit_code, expected):
+    monkeypatch.chdir(tmp_path)
+    command = Command(DlqWorld(), tmp_path, monkeypatch)
+    tenant = command.world.dead()[0].envelope.tenant_id
+    command.world.faults.fail("replace", Unavailable(aws_code)._with_aws_code(aws_code))
+    command.run("delete", *selection.format(tenant).split(), "--go", code=exit_code)
+    assert pasted(command.stderr.split("`")[1]) == [["claim-check", *expected.format(tenant).split()]]

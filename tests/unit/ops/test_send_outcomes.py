@@ -203,7 +203,7 @@ def test_wait_says_that_a_repeat_on_fifo_has_the_earlier_outcome(monkeypatch, op
     first = command.run(*arguments)
     repeat = command.run(*arguments)
     assert (first.stderr, repeat.exit_code, repeat.stdout) == ("", 1, first.stdout)
-    assert re.fullmatch(r"doc-1 .* the earlier outcome.*dlq redrive.*\n", repeat.stderr)
+    assert re.fullmatch(r"doc-1 .* the earlier outcome.*dlq redrive --id doc-1 .*--tenant .*\n", repeat.stderr)
     command.world.clock.sleep(301)
     failed_again = command.run(*arguments)
     assert (failed_again.exit_code, failed_again.stderr) == (1, "")

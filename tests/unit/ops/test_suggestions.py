@@ -20,6 +20,7 @@ FOLDER = Path(claim_check_ops.__file__).parent
 COMPUTED = "\0"
 MENTION = re.compile(rf"(?<![\w-])claim-check (?:--local )?((?:{'|'.join(CLI.commands)}|\0)(?![\w-])[^`<.]*)")
 
+DELETING = {"delete", "erase", "redrive"}
 ONLY_NAMES = {"dlq delete", "dlq export", "dlq replace", "erase", "inbox show", "local deploy", "local up"}
 """Text may name these commands, because they can't reach an account until someone adds arguments."""
 
@@ -61,11 +62,13 @@ def faults_in_call(call):
     words = " ".join(map(text_of, call.args)).split()
     words += [f"--{one.arg.replace('_', '-')}" for one in call.keywords if one.arg not in {None, "selector"}]
     command = resolved(CLI, words)
-    if isinstance(call.args[0], ast.JoinedStr) or (words[0] != COMPUTED and hasattr(command, "commands")):
+    if isinstance(call.args[0], ast.JoinedStr | ast.IfExp) or (words[0] != COMPUTED and hasattr(command, "commands")):
         yield f"not a command: {words}"
     elif words[0] != COMPUTED:
         flags = {flag for one in command.params for flag in (*one.opts, *one.secondary_opts)}
         yield from {word for word in words if word.startswith("--")} - flags
+        if command.name in DELETING and {"--id", COMPUTED}.isdisjoint(words):
+            yield f"selects every event: {words}"
 
 
 def faults_in(node):
@@ -99,6 +102,8 @@ def test_no_suggestion_is_built_by_hand_or_names_an_unknown_option():
         '["aws", "events"]',
         'f"aws logs tail {group}"',
         'suggest("dlq purge")',
+        'suggest("erase", tenant=tenant)',
+        'suggest("dlq delete" if failed else "erase")',
         'suggest("status", tenant=tenant)',
         'suggest(f"dlq show {unquoted}")',
         'suggest_aws(f"aws logs tail {unquoted}")',
