@@ -51,6 +51,16 @@ def test_list_with_a_limit_says_how_many_messages_were_not_read(command: Command
     assert command.run("list", "--limit", "2", "--all", "--json")["seen"] == 5
 
 
+@pytest.mark.parametrize(
+    "fifo, limit, expected", [(True, 100, (10, 15, True)), (False, 100, (25, 0, True)), (False, 20, (20, 5, False))]
+)
+def test_list_counts_the_unseen_messages_in_json(fifo, limit, expected, tmp_path, monkeypatch) -> None:
+    command = Command(DlqWorld(fifo=fifo), tmp_path, monkeypatch)
+    command.world.dead(25)
+    document = command.run("list", "--limit", str(limit), "--json")
+    assert (document["seen"], document["unseen"], document["complete"]) == expected
+
+
 def test_dlq_list_exits_with_1_when_it_cannot_make_a_listed_message_visible_again(
     command: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
