@@ -10,7 +10,7 @@ import tomllib
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.releases import resources, stored_samples, surface
+from tests.releases import resources, stored_formats, stored_samples, surface
 from tests.support.templates import PROJECT, run_app
 
 RELEASES = Path(__file__).parent
@@ -38,13 +38,14 @@ def write(path: Path, sections: dict) -> None:
 
 
 def record(folder: Path) -> None:
-    """Write the public surface, the stateful resources, and samples of the stored data."""
+    """Write the public surface, the stateful resources, and a sample of each new format of stored data."""
     folder.mkdir()
     write(folder / "surface.json", {**surface.record(PROJECT), "migrations": migrations(PROJECT)})
     with TemporaryDirectory() as assembly:
         run_app(Path(assembly), **APP_CONTEXT).check_returncode()
         write(folder / "resources.json", resources.of_assembly(Path(assembly)))
     stored_samples.record(folder)
+    stored_formats.drop_known_formats(folder)
 
 
 def current_release() -> str:

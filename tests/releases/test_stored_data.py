@@ -5,12 +5,10 @@ from __future__ import annotations
 import io
 import json
 import os
-import re
 import time
 import zipfile
 from collections import Counter
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 
 import psycopg
@@ -26,48 +24,27 @@ from claim_check.errors import AlreadyStaged
 from claim_check.messages.envelope import decode
 from claim_check.metrics import Metric
 from claim_check_ops.cli import app
+from tests.releases.stored_formats import samples_in
 from tests.releases.stored_samples import SCENARIOS, SQL_SCENARIOS, create_database, record
-from tests.support.effort import EVERYTHING
 from tests.support.stored_data import CONSUMER, TENANT, UPLOAD, Pipeline, Rejected, declaration, event
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.usefixtures("short_dlq_polls")]
 
-RELEASES = {folder.parent.name: folder for folder in sorted(Path(__file__).parent.glob("*/stored"))}
+SAMPLES = {(path.parents[1].name, path.stem): path for path in samples_in(Path(__file__).parent)}
 HOUR = 3600
 REDRIVE = "dlq redrive --go --no-canary --settle 0s --rate 1000"
 LATER_STATE = {"S": "SUSPENDED"}
-VARYING = re.compile(
-    r"(?P<uuid>[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})"
-    r"|(?P<time>\d{4}-\d\d-\d\dT[\d:.]+)"
-    r"|(?P<shard>(?<=orders#)\d+\b)"
-    r"|(?P<microseconds>\b\d{16}\b)"
-    r"|(?P<milliseconds>\b0?\d{13}\b)"
-    r"|(?P<fraction>\b\d{10}\.\d+)"
-    r"|(?P<seconds>\b\d{10}\b)"
-    r"|(?P<port>(?<=127\.0\.0\.1:)\d+)"
-)
 
 
-def of_each_release(name):
-    """Run a test with this sample of each release that has it. Of samples in one format, the oldest stands for all."""
-    paths = {}
-    for folder in RELEASES.values():
-        for path in (folder / f"{name}.json", folder / f"{name}_sql.json"):
-            if path.exists():
-                paths.setdefault(path if EVERYTHING else format_of(path.read_text(encoding="utf-8")), path)
+def of_each_format(name):
+    """Run a test with each recorded format of this sample, in DynamoDB and in PostgreSQL."""
+    paths = {f"{release}-{stem}": path for (release, stem), path in SAMPLES.items() if stem in {name, f"{name}_sql"}}
     assert paths
-    ids = [f"{path.parents[1].name}-{path.stem}" for path in paths.values()]
-    return pytest.mark.parametrize("pipeline", paths.values(), ids=ids, indirect=True)
-
-
-@cache
-def format_of(sample):
-    """A sample without what differs between two recordings by one release."""
-    return VARYING.sub(lambda match: f"<{match.lastgroup}>", sample)
+    return pytest.mark.parametrize("pipeline", paths.values(), ids=list(paths), indirect=True)
 
 
 def of_release(release, name):
-    return pytest.mark.parametrize("pipeline", [RELEASES[release] / f"{name}.json"], ids=[release], indirect=True)
+    return pytest.mark.parametrize("pipeline", [SAMPLES[release, name]], ids=[release], indirect=True)
 
 
 @pytest.fixture
@@ -138,19 +115,13 @@ def test_the_fixture_recorder_still_produces_all_the_fixture_files_of_past_relea
     shared.cache_clear()
     recorded = {path.name for path in (tmp_path / "stored").iterdir()}
     assert len(recorded) == len(SCENARIOS) + len(SQL_SCENARIOS)
-    assert recorded >= {path.name for folder in RELEASES.values() for path in folder.iterdir()}
-
-
-def test_only_samples_that_differ_in_ids_and_times_count_as_one_format():
-    formats = [format_of((RELEASES[release] / "inbox.json").read_text()) for release in ("0.5", "0.6", "0.7")]
-    assert formats[0] == formats[1]
-    assert formats[1] != formats[2], "0.7 keeps a copy of each dead letter"
+    assert recorded >= {path.name for path in SAMPLES.values()}
 
 
 # --- Messages and the inbox -----------------------------------------------------------------------------------------
 
 
-@of_each_release("messages")
+@of_each_format("messages")
 def test_messages_from_a_past_release_are_processed_after_an_upgrade(pipeline):
     queued = len(pipeline.in_flight)
     pipeline.consume()
@@ -158,7 +129,7 @@ def test_messages_from_a_past_release_are_processed_after_an_upgrade(pipeline):
     assert {"claim-check-auto", "claim-check-never", "extended-client-never"} < set(pipeline.handled)
 
 
-@of_each_release("fifo_messages")
+@of_each_format("fifo_messages")
 def test_an_event_that_is_published_again_with_another_deduplication_id_is_processed_once(pipeline):
     pipeline.publish(event("first", group="g"))
     pipeline.consume()
@@ -166,7 +137,7 @@ def test_an_event_that_is_published_again_with_another_deduplication_id_is_proce
     assert pipeline.telemetry.counts[Metric.DUPLICATE] == 1
 
 
-@of_each_release("inbox")
+@of_each_format("inbox")
 def test_an_upgraded_consumer_finishes_interrupted_processing_and_dead_lettering(pipeline):
     pipeline.consume()
     assert sorted(pipeline.handled) == ["failed", "in-progress"]
@@ -174,7 +145,7 @@ def test_an_upgraded_consumer_finishes_interrupted_processing_and_dead_lettering
     assert sorted(sent_ids(pipeline.receive(pipeline.dlq_url))) == ["dead-lettered", "dead-lettering"]
 
 
-@of_each_release("inbox")
+@of_each_format("inbox")
 def test_events_that_are_published_again_are_processed_unless_they_are_completed(pipeline):
     pipeline.in_flight.clear()
     pipeline.publish(event("completed"), event("dead-lettered"), event("dead-lettering"))
@@ -183,7 +154,7 @@ def test_events_that_are_published_again_are_processed_unless_they_are_completed
     assert pipeline.in_flight == []
 
 
-@of_each_release("inbox")
+@of_each_format("inbox")
 def test_inbox_rows_from_past_releases_can_be_listed_and_filtered_by_state(pipeline):
     states = {
         name: name.upper().replace("-", "_") for name in ("failed", "in-progress", "dead-lettering", "dead-lettered")
@@ -193,9 +164,10 @@ def test_inbox_rows_from_past_releases_can_be_listed_and_filtered_by_state(pipel
         assert inbox_states(pipeline, f"--state {state}") == {name: state}
 
 
-@pytest.mark.parametrize("release", [release for release in RELEASES if release != "0.1"])  # 0.1 kept no messages
+# 0.1 kept no messages.
+@pytest.mark.parametrize("release", [release for release, name in SAMPLES if name == "inbox" and release != "0.1"])
 def test_a_message_that_a_past_release_kept_for_a_rerun_still_points_to_its_payload(release):
-    sample = json.loads((RELEASES[release] / "inbox.json").read_text(encoding="utf-8"))
+    sample = json.loads(SAMPLES[release, "inbox"].read_text(encoding="utf-8"))
     (item,) = (item for item in sample["items"]["inbox"] if item["state"] == {"S": "COMPLETED"})
     (stored,) = sample["objects"]
     envelope = decode(message_of(inbox_row(from_dynamodb(item))))
@@ -205,7 +177,7 @@ def test_a_message_that_a_past_release_kept_for_a_rerun_still_points_to_its_payl
     assert (claim.sha256, claim.content_length) == (stored["Metadata"]["sha256"], len(stored["Body"]))
 
 
-@of_each_release("inbox")
+@of_each_format("inbox")
 def test_erasing_a_tenant_removes_its_inbox_rows_in_every_state(pipeline):
     command(pipeline, f"erase --tenant {TENANT} --go")
     assert list(wiring.inbox_table(pipeline.database or pipeline.table("inbox")).tenant_rows(TENANT)) == []
@@ -219,7 +191,7 @@ def test_the_erase_command_deletes_an_inbox_row_already_marked_as_erased(pipelin
     assert list(wiring.inbox_table(pipeline.table("inbox")).tenant_rows(TENANT)) == []
 
 
-@of_each_release("malformed_messages")
+@of_each_format("malformed_messages")
 def test_a_message_without_an_event_id_is_dead_lettered_once_and_reuses_its_inbox_row(pipeline):
     ids = [message["MessageId"] for message in pipeline.in_flight]
     pipeline.consume(foreign="")
@@ -248,14 +220,14 @@ def test_an_inbox_row_in_an_unrecognized_format_is_kept_and_its_message_is_dead_
 # --- Dead-lettered messages -----------------------------------------------------------------------------------------
 
 
-@of_each_release("dead_letters")
+@of_each_format("dead_letters")
 def test_dead_lettered_messages_are_listed_with_their_reasons(pipeline):
     messages = command(pipeline, "dlq list")["messages"]
     assert Counter(message["reason"] for message in messages) == {"Conflict": 1, "Rejected": 2}
     assert not any(message["movedBySqs"] for message in messages)
 
 
-@of_each_release("dead_letters")
+@of_each_format("dead_letters")
 def test_a_redriven_message_loses_its_dead_letter_attributes_and_is_processed(pipeline):
     command(pipeline, f"{REDRIVE} --id rejected")
     (copy,) = pipeline.in_flight = pipeline.receive(pipeline.queue_url)
@@ -264,7 +236,7 @@ def test_a_redriven_message_loses_its_dead_letter_attributes_and_is_processed(pi
     assert pipeline.handled == ["rejected"]
 
 
-@of_each_release("dead_letters")
+@of_each_format("dead_letters")
 def test_dlq_delete_sets_the_error_code_of_the_inbox_rows_to_deleted(pipeline, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     command(pipeline, "dlq delete --id conflict --id rejected --tenant acme --go")
@@ -294,7 +266,7 @@ def test_erase_reports_an_archived_message_in_an_unknown_format(pipeline):
 # --- The outbox -----------------------------------------------------------------------------------------------------
 
 
-@of_each_release("fifo_outbox")
+@of_each_format("fifo_outbox")
 def test_a_failed_row_is_listed_and_blocks_its_group_until_it_is_retried(pipeline):
     pipeline.sweep()
     pipeline.sweep()
@@ -308,7 +280,7 @@ def test_a_failed_row_is_listed_and_blocks_its_group_until_it_is_retried(pipelin
     assert pipeline.handled[2:] == ["failed", "behind-failed"]
 
 
-@of_each_release("fifo_outbox")
+@of_each_format("fifo_outbox")
 def test_a_failed_row_can_be_discarded(pipeline):
     command(pipeline, "outbox discard --all --yes")
     pipeline.sweep()
@@ -316,7 +288,7 @@ def test_a_failed_row_can_be_discarded(pipeline):
     assert sorted(pipeline.handled) == ["behind-discarded", "behind-failed", "unanswered"]
 
 
-@of_each_release("fifo_outbox")
+@of_each_format("fifo_outbox")
 def test_old_outbox_rows_keep_their_possibly_sent_flag_and_deduplication_id(pipeline):
     pending = {row.message_id: row for row in pipeline.failed_rows().rows("PENDING")}
     assert [name for name, row in pending.items() if row.possibly_sent] == ["unanswered"]
@@ -355,7 +327,7 @@ def test_an_unknown_outbox_row_is_reported_and_never_sent(pipeline, change):
 # --- Ledger and checkpoints -----------------------------------------------------------------------------------------
 
 
-@of_each_release("ledger")
+@of_each_format("ledger")
 def test_the_ledger_skips_notifications_that_were_already_applied(pipeline):
     pipeline.notify("kept", 1)
     pipeline.notify("removed", 2)
@@ -363,7 +335,7 @@ def test_the_ledger_skips_notifications_that_were_already_applied(pipeline):
     assert (pipeline.handled, pipeline.in_flight) == (["put failing"], [])
 
 
-@of_each_release("ledger")
+@of_each_format("ledger")
 def test_earlier_failures_of_a_notification_count_toward_max_attempts(pipeline):
     pipeline.ingest(RuntimeError(), ingest_max_attempts=2)
     assert (len(pipeline.receive(pipeline.dlq_url)), pipeline.in_flight) == (1, [])
@@ -383,7 +355,7 @@ def test_a_ledger_row_in_an_unrecognized_state_is_kept_and_its_message_is_dead_l
     assert item in pipeline.items("ledger")
 
 
-@of_each_release("ledger")
+@of_each_format("ledger")
 def test_the_next_ledger_reconciliation_is_due_after_a_day(pipeline):
     statuses = []
     for hours in (0, 24):
@@ -392,7 +364,7 @@ def test_the_next_ledger_reconciliation_is_due_after_a_day(pipeline):
     assert statuses == ["waiting", "finished"]
 
 
-@of_each_release("ledger_checkpoint")
+@of_each_format("ledger_checkpoint")
 def test_an_unfinished_ledger_reconciliation_resumes(pipeline):
     pipeline.ahead += 60
     assert pipeline.ledger_reconciliation().run_if_due(remaining_seconds=900).status == "finished"
@@ -401,7 +373,7 @@ def test_an_unfinished_ledger_reconciliation_resumes(pipeline):
     assert pipeline.handled == ["put b"]
 
 
-@of_each_release("reconciler_checkpoint")
+@of_each_format("reconciler_checkpoint")
 def test_the_reconciler_restores_its_schedule_and_counts_from_an_old_checkpoint(pipeline):
     pipeline.ahead = pipeline.an_hour_later
     report = pipeline.reconciler().run_if_due(remaining_seconds=900)
@@ -421,7 +393,7 @@ def test_a_checkpoint_of_an_unknown_format_is_reported_and_a_new_run_starts(pipe
 # --- Uploads --------------------------------------------------------------------------------------------------------
 
 
-@of_each_release("uploads")
+@of_each_format("uploads")
 def test_an_upload_from_a_past_release_can_be_confirmed_after_an_upgrade(pipeline):
     pipeline.ahead = 0
     assert pipeline.post("/events", declaration("unconfirmed"))[0] == 200
@@ -430,7 +402,7 @@ def test_an_upload_from_a_past_release_can_be_confirmed_after_an_upgrade(pipelin
 
 
 @pytest.mark.parametrize("days, status", [(0, 412), (8, 200)])
-@of_each_release("uploads")
+@of_each_format("uploads")
 def test_repeating_a_completed_upload_does_not_call_the_handler_again(pipeline, days, status):
     pipeline.ahead = days * 24 * HOUR
     assert pipeline.upload("completed") == status
@@ -453,21 +425,21 @@ def test_an_upload_never_shares_an_idempotency_key_with_another_event(pipeline):
 @of_release("0.1", "uploads")
 def test_an_upload_from_release_0_1_keeps_its_idempotency_key_when_repeated_in_release_0_2(pipeline, name, identity):
     pipeline.ahead = 0
-    pipeline.restore(json.loads((RELEASES["0.2"] / "uploads.json").read_text(encoding="utf-8")))
+    pipeline.restore(json.loads(SAMPLES["0.2", "uploads"].read_text(encoding="utf-8")))
     assert pipeline.post("/events", declaration(name))[1]["idempotencyKey"] == identity
 
 
 # --- The archive, and messages of 0.1 in today's queues -------------------------------------------------------------
 
 
-@of_each_release("archive")
+@of_each_format("archive")
 def test_an_archived_message_is_redriven(pipeline):
     command(pipeline, REDRIVE)
     pipeline.consume()
     assert (pipeline.handled, pipeline.keys(pipeline.archive_bucket)) == (["archived"], [])
 
 
-@of_each_release("archive")
+@of_each_format("archive")
 def test_an_archived_message_is_erased(pipeline):
     command(pipeline, f"erase --tenant {TENANT} --go")
     assert pipeline.keys(pipeline.archive_bucket) == []
@@ -486,7 +458,7 @@ def test_a_message_archived_under_the_old_and_new_s3_prefixes_is_listed_and_redr
     assert pipeline.keys(pipeline.archive_bucket) == []
 
 
-@of_each_release("dead_letters")
+@of_each_format("dead_letters")
 def test_a_foreign_message_keeps_its_id_if_sqs_redrives_it(pipeline):
     (name,) = inbox_states(pipeline).keys() - {"rejected", None}
     pipeline.in_flight = [message for message in pipeline.receive(pipeline.dlq_url) if message["Body"] == "plain text"]
