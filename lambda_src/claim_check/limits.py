@@ -204,6 +204,9 @@ SMALL_PAYLOAD_BYTES: Final = 1 * MIB
 MAX_ROW_CHARACTERS: Final = 1 * MIB
 """The longest row that ``rows()`` accepts, including line breaks. Without it, a one-line file could fill memory."""
 
+MAX_NUMBER_DIGITS: Final = 4300
+"""The most digits that a JSON number for pydantic may need without an exponent. Python limits integers likewise."""
+
 GZIP_ROWS_BYTES: Final = DEFAULT_MAX_PAYLOAD_BYTES
 """``rows()`` accepts any gzip file that decompresses to this size or less."""
 

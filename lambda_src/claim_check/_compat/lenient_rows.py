@@ -11,7 +11,8 @@ the load continues only if all of those hashes match.
 
 Release 0.4 guessed the meaning of many values that later releases reject. Releases 0.5 and 0.6 differ from 0.7 only
 in how they read whole numbers with an exponent. Release 0.7 kept a guessed separator that contradicts the format.
-Release 0.8 rejected a bare ``NaN`` in JSON Lines, even if it was listed in ``nulls``.
+Release 0.8 rejected a bare ``NaN`` in JSON Lines, even if it was listed in ``nulls``. Release 0.14 passed numbers of
+any length to pydantic.
 """
 
 from __future__ import annotations
@@ -43,6 +44,10 @@ def resume_under_matching_rules(run_handler: Callable[[], None], digest: str, *,
             releases.append("0.7")
         if current.has_read_exponent or current.has_refused_separator:  # a refused file's numbers weren't read
             releases += ["0.6", "0.5"]
+        if current.has_refused_long_number:
+            if is_replacement:
+                raise  # without the limit, a file that no release has read could stall the process
+            releases = ["0.14", "0.8", "0.7", "0.6", "0.5"]  # the rest of the file may not have been read
         if current.has_guessed and not is_replacement and len(digest.split(".")) == _PARTS_OF_DIGEST_IN_0_4:
             releases.append("0.4")
         for release in releases:

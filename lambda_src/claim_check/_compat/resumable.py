@@ -43,6 +43,9 @@ COMMIT_SECONDS: Final = 1.0
 _NAN_SUFFIX: Final = "-nan"
 """Ends a loop's mark if the handler has read a bare ``NaN``. Release 0.8 also saves marks, but rejects such rows."""
 
+_LONG_SUFFIX: Final = "-long"
+"""Comes before `_NAN_SUFFIX` if a row was rejected for a number's length. Release 0.14 may have counted that row."""
+
 _Item = TypeVar("_Item")
 
 _NOT_IN_A_FOR_STATEMENT: Final = (
@@ -63,8 +66,8 @@ _NOTHING_COMMITTED: Final = (
 )
 _COUNTED_DIFFERENTLY: Final = (
     "an earlier release began this tx.resumable() loop, and releases differ in whether rows() rejects numbers "
-    "such as 1E+08 or NaN, which this file has. Resuming could lose or repeat rows, so nothing more was written. "
-    f"Fix: finish it with the release that began it, {SKIP_FIX}"
+    "such as 1E+08, 1e5000, or NaN, which this file has. Resuming could lose or repeat rows, so nothing more was "
+    f"written. Fix: finish it with the release that began it, {SKIP_FIX}"
 )
 _OTHER_FILE: Final = (
     "tx.resumable() began with a different file, and cannot verify that this one has the same rows. Fix: run "
@@ -233,7 +236,8 @@ class Loops:
         rules = self._progress.row_rules
         if not rules.may_count_differently:
             return Position(self._loops, self._items, "")
-        return Position(self._loops, self._items, self._mark + (_NAN_SUFFIX if rules.has_read_missing_number else ""))
+        mark = self._mark + (_LONG_SUFFIX if rules.has_refused_long_number else "")
+        return Position(self._loops, self._items, mark + (_NAN_SUFFIX if rules.has_read_missing_number else ""))
 
     @cached_property
     def _mark(self) -> str:
@@ -325,7 +329,7 @@ class Loops:
         self._in_loop = True
         self._loops += 1
         self._progress.verify()
-        if start.digest and start.digest.removesuffix(_NAN_SUFFIX) != self._mark:
+        if start.digest and start.digest.removesuffix(_NAN_SUFFIX).removesuffix(_LONG_SUFFIX) != self._mark:
             raise InvalidSetting(_OTHER_FILE)
         self._steps.begin_loop(repeated=self._loops <= start.loops)
         self._end_step(None, self._progress.runtime.monotonic())
@@ -335,6 +339,8 @@ class Loops:
         rules = progress.row_rules
         mark = progress.start.digest
         has_current_rules = mark.endswith(_NAN_SUFFIX) if rules.has_read_missing_number else bool(mark)
+        if rules.has_refused_long_number:
+            has_current_rules = _LONG_SUFFIX in mark
         if rules.may_count_differently and not has_current_rules:
             progress.place = None
             raise InvalidSetting(_COUNTED_DIFFERENTLY)

@@ -282,7 +282,8 @@ class Message:
 
         Args:
             model: A pydantic model, or any other type that pydantic can validate, such as a dataclass or
-                ``list[Order]``. ``Decimal`` fields keep all their digits.
+                ``list[Order]``. ``Decimal`` fields keep all their digits. If the model has such a field, a number that
+                needs more than 4,300 digits, such as ``1e5000``, can make the payload invalid.
 
         Returns:
             An instance of ``model``.

@@ -23,8 +23,10 @@ class RowRules:
         has_read_disputed_number: Whether the handler read a number with an exponent that release 0.5 rejects and
             release 0.6 accepts.
         has_read_missing_number: Whether the handler read a bare ``NaN`` in JSON Lines, which release 0.8 rejects.
-        may_count_differently: Whether the number of rows may depend on the release. That's the case if either of the
-            previous two flags is set, and ``max_rejects`` allows invalid rows to be skipped.
+        has_refused_long_number: Whether a row was rejected for a number with too many digits, which release 0.14
+            doesn't limit.
+        may_count_differently: Whether the number of rows may depend on the release. That's the case if any of the
+            previous three flags is set, and ``max_rejects`` allows invalid rows to be skipped.
         have_failed: Whether a file was invalid, or a resumed load read different items than it had committed earlier.
         are_confirmed: Whether a resumed load has reread its committed items with these rules, and got the same items as
             before. If so, the rules are right, and didn't cause any later failure.
@@ -36,6 +38,7 @@ class RowRules:
     has_read_exponent: bool = False
     has_read_disputed_number: bool = False
     has_read_missing_number: bool = False
+    has_refused_long_number: bool = False
     may_count_differently: bool = False
     have_failed: bool = False
     are_confirmed: bool = False

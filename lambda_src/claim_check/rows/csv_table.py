@@ -236,7 +236,7 @@ class CsvTable:
 
     def _check_separator(self, first_lines: list[str], listed_columns: int, rules: RowRules) -> None:
         is_guessed = first_lines and not self._format.separator and not SEPARATOR_HINT.match(first_lines[0])
-        if is_guessed and listed_columns > 1 and rules.release in {None, "0.8"}:
+        if is_guessed and listed_columns > 1 and rules.release in {None, "0.14", "0.8"}:
             try:
                 rivals = check_guessed_separator(first_lines, self._dialect, listed_columns, self._format.decimal)
             except InvalidPayload:

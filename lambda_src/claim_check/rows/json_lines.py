@@ -13,7 +13,7 @@ from typing import Any, Final
 from claim_check.consume.row_rules import RowRules
 from claim_check.errors import InvalidPayload
 from claim_check.payloads.file_format import FileFormat
-from claim_check.payloads.parsing import exact_number
+from claim_check.payloads.parsing import TOO_MANY_DIGITS, bounded_number, exact_number
 from claim_check.rows.columns import NAME_CHARACTERS_SHOWN, StatedColumns
 from claim_check.rows.footer import footer_from, without_footer
 from claim_check.rows.instances import Planner, RowBuilder
@@ -53,8 +53,11 @@ class JsonLinesTable:
         self._new_names = NameCache(lambda key: columns.new_name(key, key))
         self._rules = rules
         parse_float = exact_number if model else _finite_number
+        limits_numbers = model is not None and model.is_pydantic and rules.release is None
         self._decoder = json.JSONDecoder(
-            parse_float=parse_float, parse_constant=self._missing_number, object_pairs_hook=_object
+            parse_float=bounded_number if limits_numbers else parse_float,
+            parse_constant=self._missing_number,
+            object_pairs_hook=_object,
         )
         self._decode_checked = json.JSONDecoder(parse_float=parse_float, parse_constant=self._missing_number).raw_decode
 
@@ -191,7 +194,7 @@ class JsonLinesTable:
     def _missing_number(self, constant: str) -> None:
         """Read ``NaN``, ``Infinity``, or ``-Infinity`` as null if it's listed in ``nulls``, or raise `InvalidRow`."""
         nulls = self._format.nulls or ()
-        if constant not in nulls or self._rules.release is not None:
+        if constant not in nulls or self._rules.release not in {None, "0.14"}:
             advice = (
                 f"pass format={FileFormat(nulls=list(dict.fromkeys([*nulls, constant])))}, and allow None in its field"
             )
@@ -206,6 +209,9 @@ class JsonLinesTable:
             raise InvalidRow(f"is not valid JSON at character {error.colno}: {error.msg.removesuffix(' at')}") from None
         except RecursionError:
             raise InvalidRow("is nested too deeply") from None
+        except OverflowError:
+            self._rules.has_refused_long_number = True
+            raise InvalidRow(TOO_MANY_DIGITS) from None
         except (ValueError, ArithmeticError):
             raise InvalidRow("has a number that is too large") from None
         if not isinstance(row, dict):
