@@ -118,7 +118,8 @@ def fields_of(columns: Sequence[str], model: Model) -> list[Field | None]:
     An exact name match takes priority over a match of normalized names.
     """
     fields = [model.field_for(column) if column else None for column in columns]
+    names = set(columns)
     return [
-        None if field and field.name != column and field.name in columns else field
+        None if field and field.name != column and field.name in names else field
         for column, field in zip(columns, fields, strict=True)
     ]

@@ -12,7 +12,8 @@ from claim_check.rows.notations import iso_reading, read_time
 ISO_DATE_FORMAT: Final = "%Y-%m-%d"
 
 _TIME_DIRECTIVE: Final = re.compile(r"%[HIXc]")
-_DATE_AND_TIME: Final = re.compile(r"(?P<date>.+?)(?:,? +|T)(?P<time>\d\d?:\d\d.*)")
+_DATE_AND_TIME: Final = re.compile(r"(?!.*\n)(?P<date>.+?)(?:, +|(?<! ) +|T)(?P<time>\d\d?:\d\d.*)")
+"""Without the lookarounds, a run of spaces, or many times before a line break, would take quadratic time."""
 
 _FORMATS_SHOWN: Final = 3
 _ORDERS: Final = (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NoReturn, TypeAlias
@@ -96,7 +97,7 @@ class InstancePlanner:
         return None
 
     def _problem_with(self, filled: list[str]) -> str:
-        if repeated := [name for name in filled if filled.count(name) > 1]:
+        if repeated := [name for name, count in Counter(filled).items() if count > 1]:
             return f"has column {repeated[0]!r} twice"
         if missing := [name for name in self._model.required if name not in filled]:
             return f"column {missing[0]!r} is missing"

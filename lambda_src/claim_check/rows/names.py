@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Callable
+from itertools import groupby
 from typing import Final, TypeVar
 
 _Result = TypeVar("_Result")
 
 _MAX_CACHED_NAMES: Final = 2000
 _LONGEST_CACHED_NAME: Final = 200
+_LONGEST_ORDINARY_NAME: Final = 1000
 
 
 class NameCache(dict[str, _Result]):
@@ -32,7 +34,16 @@ class NameCache(dict[str, _Result]):
 def column_key(name: str) -> str:
     """Return the dict key for a CSV column. For example, ``Order ID`` becomes ``order_id``."""
     visible = name.replace("\ufeff", "").replace("\u200b", "").strip()
-    return re.sub(r"[\s-]+", "_", unicodedata.normalize("NFC", visible).lower())
+    return re.sub(r"[\s-]+", "_", _composed(visible).lower())
+
+
+def _composed(name: str) -> str:
+    """Return a name in NFC. `unicodedata` sorts accents in quadratic time, so a long name's are sorted beforehand."""
+    if len(name) > _LONGEST_ORDINARY_NAME and not unicodedata.is_normalized("NFC", name):
+        decomposed = name.translate({ord(letter): unicodedata.normalize("NFD", letter) for letter in set(name)})
+        runs = groupby(decomposed, lambda character: unicodedata.combining(character) > 0)
+        name = "".join("".join(sorted(run, key=unicodedata.combining)) for _, run in runs)
+    return unicodedata.normalize("NFC", name)
 
 
 def match_key(name: str) -> str:
