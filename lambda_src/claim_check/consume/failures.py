@@ -69,6 +69,7 @@ _RESERVED_CODES: Final = (METRIC_DIMENSION, *vars(Metric).values(), PAUSED, RERU
 _REASON_BYTES: Final = 1024
 """The maximum length of the error message stored in an inbox row."""
 
+_HTTP_ERROR_STATUSES: Final = range(400, 600)
 
 _DENIED_BY_IAM: Final = r"to perform: (dynamodb:\w+) on resource: arn:[\w:-]+:table/([\w.-]+)"
 _DENIED_BY_POSTGRES: Final = r"permission denied for [a-z ]+ [\w$]+"
@@ -206,7 +207,7 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
 
     Library errors and `InvalidPayload` are described by their message. Any other error is described by its type and the
     innermost line of the application's own code. Where they apply, the description adds the violated PostgreSQL
-    constraint, the AWS error code, and the table to which access was denied.
+    constraint, the AWS error code or HTTP status, and the table to which access was denied.
 
     The frames are left out only for a library error that never passed through the application's code.
     """
@@ -249,7 +250,16 @@ def _description(error: Exception, line: str | None) -> str:
         description += f" at {line}"
     with suppress(Exception):  # an error's own __getattr__ can raise anything
         description += _details(error)
+        if status := _http_status(error) or _http_status(error.__cause__):
+            description += f", HTTP {status:d}"
     return description
+
+
+def _http_status(error: BaseException | None) -> int | None:
+    status = getattr(getattr(error, "response", None), "status_code", None)  # requests and httpx
+    if status is None and hasattr(error, "headers"):  # urllib and aiohttp
+        status = getattr(error, "status", None)
+    return status if isinstance(status, int) and status in _HTTP_ERROR_STATUSES else None
 
 
 def _details(error: Exception) -> str:

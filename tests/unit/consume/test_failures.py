@@ -2,8 +2,11 @@
 
 import time
 from email.utils import formatdate
+from http import HTTPStatus
+from urllib.error import HTTPError
 
 import pytest
+import requests
 
 from claim_check import ConsumeError, InvalidPayload, PermanentError, RetryLater, Table
 from claim_check.consume.failures import reason_of
@@ -123,3 +126,47 @@ def test_an_error_whose_attributes_raise_is_still_described():
             return {}[name]
 
     assert "ResponseError" in reason_of(ResponseError()).text
+
+
+def urllib_error(status):
+    return HTTPError("https://example.com/secret", status, "secret", {}, None)
+
+
+def requests_error(status):
+    response = requests.Response()
+    response.status_code = status
+    return requests.HTTPError("secret", response=response)
+
+
+def wrapped_error(status):
+    error = PermanentError("secret")
+    error.__cause__ = requests_error(status)
+    return error
+
+
+@pytest.mark.parametrize("error_with", [urllib_error, requests_error, wrapped_error])
+@pytest.mark.parametrize(
+    "status, shown",
+    [(400, "HTTP 400"), (599, "HTTP 599"), (HTTPStatus.GONE, "HTTP 410"), (399, ""), (600, ""), ("secret", "")],
+)
+def test_an_http_failure_shows_only_its_status(world, error_with, status, shown):
+    sent = world.send()
+    world.deliver(world.consumer(raising(error_with(status))))
+    text = world.row(sent).last_message
+    assert text.partition(", ")[2] == shown
+    assert "secret" not in text
+
+
+def test_another_kind_of_status_is_not_shown():
+    class OrderError(Exception):
+        status = 450
+
+    assert reason_of(OrderError()).text.endswith("OrderError")
+
+
+def test_a_status_that_raises_does_not_hide_the_error():
+    class ResponseError(Exception):
+        headers = ()
+        status = property(lambda _: 1 / 0)
+
+    assert reason_of(ResponseError()).text.endswith("ResponseError")
