@@ -10,6 +10,7 @@ from unittest.mock import patch
 
 import boto3
 import pytest
+import urllib3
 from typer.testing import CliRunner
 
 from claim_check.aws.session import shared
@@ -224,3 +225,37 @@ def test_debug_shows_the_requests_that_usually_bypass_botocore(aws):
     done = subprocess.run(command, capture_output=True, text=True, check=False)  # here, moto may turn the bypass off
     assert {request.service for request in aws.requests} == {"sqs"}
     assert len(debug_lines(done)) == len(aws.requests)
+
+
+def first_page_of_console(options, **variables):
+    pages = []
+
+    def visit(address, **_):
+        with urllib3.PoolManager() as http:
+            pages.append(http.request("GET", f"{address}search?id=1").data.decode())
+        raise KeyboardInterrupt
+
+    with patch("claim_check_ops.terminal.echo", visit):
+        assert run(f"ui --no-browser {options}", **variables).exit_code == 0
+    return pages[0]
+
+
+@pytest.mark.parametrize(
+    "options, variables, target",
+    [
+        ("", {}, "--region eu-west-1"),
+        ("", {"AWS_DEFAULT_REGION": "us-west-2"}, "--region us-west-2"),
+        ("--region us-east-2", {}, "--region us-east-2"),
+        ("--profile work", {}, "--profile work --region eu-north-1"),
+    ],
+)
+def test_the_consoles_commands_name_the_region_of_its_requests(aws, options, variables, target):
+    no_rows = 200, {}, b'{"Responses": {}, "Items": []}'
+    aws.respond = lambda one: no_rows if "/dynamodb/" in one.headers["Authorization"] else empty_account(one)
+    assert f'data-copy="claim-check {target} find' in first_page_of_console(options, **VARIABLES, **variables)
+    assert {request.region for request in aws.requests} == {target.split()[-1]}
+
+
+@pytest.mark.usefixtures("aws")
+def test_the_console_starts_and_reports_a_profile_that_does_not_exist():
+    assert "mistyped" in first_page_of_console("", AWS_PROFILE="mistyped")
