@@ -1,0 +1,42 @@
+"""Tells an operator what happens to an event next, based on its inbox row."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from claim_check.consume.inbox.rows import is_overdue, is_paused, last_reason
+from claim_check.retry import DEFAULT_BACKOFF
+from claim_check_ops.suggestions import suggest
+from claim_check_ops.terminal import iso
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow
+    from claim_check.settings import ConsumerSettings
+
+
+def after_skip(row: InboxRow) -> str:
+    """Tell the operator when a skipped event's message will be deleted, which unblocks its FIFO group.
+
+    ``row`` is the event's inbox row as it was before ``inbox skip`` changed it.
+    """
+    if row.state == "DEAD_LETTERED":
+        return "Its dead letter was already deleted. If the event arrives again, it is dropped as a duplicate."
+    when = f"within {DEFAULT_BACKOFF.cap / 60:.0f} minutes"
+    if row.state == "FAILED":
+        when += f" of the last one (by {iso(row.updated_at + DEFAULT_BACKOFF.cap)})"
+    return f"The message is deleted and its group continues at the next attempt, {when}."
+
+
+def next_step(row: InboxRow, settings: ConsumerSettings, *, now: float, then: str) -> str:
+    """Describe an unfinished event's state, and say how to follow it. ``then`` ends the advice."""
+    code, _ = last_reason(row)
+    if row.state == "DEAD_LETTERING":
+        state = "is being dead-lettered"
+    elif is_paused(row):
+        state = "is waiting to resume its load"
+    elif row.state == "IN_PROGRESS" and not is_overdue(row, now):
+        state = f"is being processed by an attempt whose lease ends at {iso(row.lease_until)}"
+    else:
+        state = f"is waiting for a retry ({code})"
+    show = suggest("inbox show", row.key, consumer=settings.service)
+    return f"The event {state}. Fix: follow it with `{show}`, and {then}"
