@@ -28,7 +28,7 @@ exec 3>&1
 aws() { printf '%s\0' aws "$@" $'\n' >&3; }
 claim-check() { printf '%s\0' claim-check "$@" $'\n' >&3; }
 """
-AWKWARD = ["inv-1", "two  spaces and a few more words " * 3, "it's `aws x` $(aws y) \"z\";\\"]
+AWKWARD = ["inv-1", "two  spaces and a few more words " * 3, 'it\'s `aws x` $(aws y) "z";\\']
 UNPRINTABLE = "Scan\t9.41\u202fAM"
 
 
