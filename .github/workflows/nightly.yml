@@ -42,5 +42,5 @@ jobs:
         with:
           node-version: "24"
           package-manager-cache: false
-      - name: Run the unit and contract tests with the newest dependencies
+      - name: Run the unit, contract, and stack tests with the newest dependencies
         run: make test-newest

@@ -30,6 +30,10 @@ HANDLER: Final = "invoices.handler:handle"
 STRICT: Final = {"claim-check:strict-template": True}
 Properties = Mapping[str, Any]
 
+RUNTIME_RULES = ["AwsSolutions-L1", "Serverless-LambdaLatestVersion"]
+DEFAULT_RUNTIME_FINDINGS = RUNTIME_RULES if hasattr(lambda_.Runtime, "PYTHON_3_15") else []
+"""What cdk-nag would report about the default runtime with the installed CDK."""
+
 
 @cache
 def app_context() -> dict[str, Any]:

@@ -32,6 +32,14 @@ Defining Python 3.14 for a CDK that lacks it would add it to ``Runtime.ALL``. cd
 Python functions as outdated.
 """
 
+ACKNOWLEDGE_DEFAULT_RUNTIME: Final = hasattr(lambda_.Runtime, "PYTHON_3_15") and not hasattr(
+    lambda_.Runtime, "PYTHON_3_17"
+)
+"""Whether to acknowledge cdk-nag's finding that the CDK knows a newer Python than the default runtime.
+
+The finding returns with Python 3.17, which is due in late 2028, because AWS plans to deprecate 3.14 in June 2029.
+"""
+
 EMPTIER_ID: Final = "AutoDeleteObjectsCustomResource"
 """The construct ID of the custom resource that empties a bucket."""
 

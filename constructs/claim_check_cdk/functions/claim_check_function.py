@@ -20,6 +20,7 @@ from claim_check_cdk.base import compatibility
 from claim_check_cdk.base.acknowledgements import ALL_RESOURCES, acknowledge, acknowledge_arn
 from claim_check_cdk.base.argument_types import as_path
 from claim_check_cdk.base.arguments import annotations_of, checks_arguments
+from claim_check_cdk.base.cdk_versions import ACKNOWLEDGE_DEFAULT_RUNTIME
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, Mistakes, describe, is_imported
 from claim_check_cdk.functions.deployable import SETTINGS_OF_ENTRY_POINTS, check_settings_at_synth
 from claim_check_cdk.functions.function_options import (
@@ -196,6 +197,9 @@ class ClaimCheckFunction(Construct):
         self._warn_of_memory(memory_size_mib)
         if store:
             store.check_network(self._cfn_function)
+        if ACKNOWLEDGE_DEFAULT_RUNTIME and "runtime" not in (function_options or {}):
+            reason = "This is the library's default runtime, which AWS supports. function_options can set a newer one."
+            acknowledge(self._cfn_function, "AwsSolutions-L1", "Serverless-LambdaLatestVersion", reason=reason)
         if tracing:
             self._cfn_function.tracing_config = lambda_.CfnFunction.TracingConfigProperty(mode="Active")
 

@@ -29,7 +29,7 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.packaging.bundling import package_folder
-from tests.support.templates import acknowledged, findings, make_stack, statements
+from tests.support.templates import DEFAULT_RUNTIME_FINDINGS, acknowledged, findings, make_stack, statements
 
 HANDLER = "claim_check_examples.documents:handle"
 PACKAGE = package_folder("claim_check_examples")
@@ -372,7 +372,7 @@ def test_a_pipeline_has_exactly_the_expected_cdk_nag_acknowledgements(sample: Sa
             "AwsSolutions-IAM5[Resource::*]",
             "Serverless-LambdaStarPermissions",
         ],
-        "Stack/Plain/Consumer/Function/Resource": ["Serverless-LambdaDLQ"],
+        "Stack/Plain/Consumer/Function/Resource": sorted(["Serverless-LambdaDLQ", *DEFAULT_RUNTIME_FINDINGS]),
         "Stack/Plain/Consumer/Role": [f"AwsSolutions-IAM5[Resource::<{bucket}.Arn>/payloads/*]"],
         "Stack/Plain/EventSource": ["Serverless-LambdaEventSourceMappingDestination"],
     }

@@ -11,7 +11,6 @@ import shutil
 import subprocess
 import sys
 import tarfile
-import tomllib
 import zipfile
 from importlib.metadata import distribution, version
 from itertools import takewhile
@@ -74,13 +73,16 @@ def test_wheel_record_has_the_hash_and_size_of_each_file(project):
             assert int(size) == len(content)
 
 
-def test_project_requires_the_versions_of_the_cdk_and_cdk_nag_that_the_example_app_needs(project):
-    tested = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["app"]
-    assert set(tested) <= set((project / "requirements.txt").read_text().splitlines())
+def test_project_pins_only_the_cdk_and_cdk_nag_to_the_tested_versions(project):
+    pins = [line for line in (project / "requirements.txt").read_text().splitlines() if "==" in line]
+    assert [pin.partition("==")[0] for pin in pins] == ["aws-cdk-lib", "cdk-nag"]
+    assert set(pins) <= set((ROOT / "requirements.txt").read_text().splitlines())
 
 
 @pytest.mark.slow
 def test_project_has_the_recommended_cdk_feature_flags(project):
+    if f"aws-cdk-lib=={version('aws-cdk-lib')}" not in (project / "requirements.txt").read_text():
+        pytest.skip("the installed CDK isn't the one that a new project pins, so it may recommend other flags")
     (package,) = (file.locate() for file in distribution("aws-cdk-lib").files if file.suffix == ".tgz")
     with tarfile.open(package, "r|gz") as archive:
         member = next(member for member in archive if member.name == "package/recommended-feature-flags.json")
