@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -9,7 +10,12 @@ import tomllib
 
 import pytest
 
-from tests.support.pages import ROOT
+from claim_check_cdk.packaging.uv import find_uv
+from claim_check_ops.aws import event_source_mappings, listed
+from demo.waiting import wait_until
+from tests.support.cloudformation import deploy_assembly
+from tests.support.pages import EXAMPLES, ROOT
+from tests.support.settling import settle
 
 pytestmark = pytest.mark.slow
 
@@ -52,6 +58,51 @@ def test_a_vendored_copy_of_the_constructs_synthesizes_the_same_template_without
     copy, original = ((tmp_path / name / "Shop.template.json").read_text() for name in ("copy", "original"))
     assert json.loads(copy) == json.loads(original)
     assert '"ExpirationInDays": 45' in copy
+
+
+def deploy_the_example(aws, folder, package):
+    """Package and deploy the fork page's consumer, with `MessageQueue` from ``package``."""
+    shutil.copytree(EXAMPLES / "one_construct", folder, dirs_exist_ok=True)
+    assert fork(folder / "claims").returncode == 0
+    name = package.replace("_", "-")
+    app = folder / "app.py"
+    app.write_text(app.read_text().replace("claim_check_cdk", package).replace('app, "Orders"', f'app, "{name}"'))
+    install = [find_uv(), "pip", "install", "--python", sys.executable, "--target", "function", "aws-lambda-powertools"]
+    subprocess.run([*install, "--constraint", (ROOT / "requirements-dev.txt").as_uri()], cwd=folder, check=True)
+    subprocess.run([sys.executable, app], cwd=folder, env=os.environ | {"CDK_OUTDIR": "cdk.out"}, check=True)
+    return deploy_assembly(aws, folder / "cdk.out")[name]
+
+
+@pytest.mark.parametrize("package", ["claim_check_cdk", "claims"])
+def test_the_example_consumer_dead_letters_a_failing_message_but_not_its_neighbor(embedded_aws, tmp_path, package):
+    aws = embedded_aws
+    stack = deploy_the_example(aws, tmp_path, package)
+    queue = stack.outputs["QueueUrl"]
+    dlq = stack.physical_id("OrdersDeadLetterQueue", resource_type="AWS::SQS::Queue")
+    function = stack.physical_id("Worker", resource_type="AWS::Lambda::Function")
+    (mapping,) = (one["UUID"] for one in event_source_mappings(aws.lambda_) if function in one["FunctionArn"])
+
+    aws.sqs.set_queue_attributes(QueueUrl=queue, Attributes={"VisibilityTimeout": "1"})
+    # Both messages must arrive in one batch, which must be finished before they're received again.
+    aws.lambda_.put_function_concurrency(FunctionName=function, ReservedConcurrentExecutions=1)
+    aws.lambda_.update_event_source_mapping(UUID=mapping, Enabled=False)
+    for body in ("not JSON", '{"id": "order-7"}'):
+        aws.sqs.send_message(QueueUrl=queue, MessageBody=body)
+    aws.lambda_.update_event_source_mapping(UUID=mapping, Enabled=True)
+    settle(aws, queue)
+
+    def logged(text):
+        events = listed(aws.logs, "filter_log_events", "events", logGroupName=f"/aws/lambda/{function}")
+        return sum(event["message"].count(text) for event in events)
+
+    dead_letters = aws.sqs.receive_message(QueueUrl=dlq, MaxNumberOfMessages=10).get("Messages", [])
+    assert [message["Body"] for message in dead_letters] == ["not JSON"]
+    wait_until(lambda: logged("An order failed") >= 5, what="the log of the last attempt", timeout=60)
+    assert (logged("An order failed"), logged("order-7")) == (5, 1)
+    alarm_name = stack.physical_id("DeadLetters")
+    (alarm,) = aws.client("cloudwatch").describe_alarms(AlarmNames=[alarm_name])["MetricAlarms"]
+    assert alarm["Dimensions"] == [{"Name": "QueueName", "Value": dlq.rpartition("/")[2]}]
+    assert alarm["AlarmActions"] == [stack.physical_id("Alerts", resource_type="AWS::SNS::Topic")]
 
 
 def test_an_app_that_mixes_the_copy_with_the_package_is_told_what_to_do(tmp_path):

@@ -145,6 +145,7 @@ class Registry(Construct):
         database_inboxes: For each `PostgresStore`, the constructs that keep inbox rows in it.
         archives: For each queue, the retention period of each of its dead-letter archives, in seconds.
         receivers: For each queue and topic, the pipelines that receive its messages.
+        consumers: For each queue, the pipelines and ingests that read it.
         used: Reservations that stop two constructs from using a resource for the same purpose, such as consuming a
             queue. Each purpose maps to a list of ``(construct path, resources, part)`` tuples. ``part`` narrows a
             reservation, for example to one key prefix of a bucket. It's None if the whole resource is reserved.
@@ -166,6 +167,7 @@ class Registry(Construct):
         self.database_inboxes = defaultdict[object, list[Any]](list)
         self.archives = ResourceFacts[int]()
         self.receivers = ResourceFacts[Any]()
+        self.consumers = ResourceFacts[Construct]()
         self.used = defaultdict[str, list[tuple[str, Any, Any]]](list)
         self.staged = defaultdict[str, int](int)
         self.connections = defaultdict[str, list[tuple[str, int]]](list)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
 
 from aws_cdk import Annotations, Duration, Stack
 from aws_cdk import aws_lambda as lambda_
@@ -21,7 +21,7 @@ from claim_check.limits import (
 )
 from claim_check.settings import memory_for_payloads
 from claim_check_cdk.base.tokens import known, known_seconds
-from claim_check_cdk.base.validation import Mistakes
+from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.buckets.payload_bucket import check_names
 from claim_check_cdk.consumers.queue_consumer import (
     FunctionSize,
@@ -227,7 +227,14 @@ def check_given_queue(
     """Report an existing queue whose visibility timeout is too short.
 
     Also report any arguments in ``settings`` that were passed, because they apply only to a new queue.
+
+    Raises:
+        InvalidSettingsError: The queue's maxReceiveCount is too low for this library's consumer.
     """
+    if check_least_receives := getattr(queue, "_check_least_receives", None):  # an older copy has already checked
+        of_queue = Mistakes(describe(cast("Construct", queue)))
+        check_least_receives(of_queue)
+        of_queue.raise_all()  # before the limit of max_attempts is derived from that count
     mistakes.refuse_unused("queue", settings)
     visibility = known_seconds(queue.visibility_timeout)
     seconds = known_seconds(timeout)

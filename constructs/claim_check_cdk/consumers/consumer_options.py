@@ -24,6 +24,7 @@ from claim_check.limits import (
 )
 from claim_check.settings import PayloadAccess
 from claim_check_cdk.base.durations import HOUR
+from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.base.tokens import known_seconds
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.consumers.consumer_checks import check_attempts, check_batch, check_given_queue, check_handler
@@ -112,6 +113,7 @@ class ConsumerOptions:
         The `MessageQueue` wraps ``given``, or creates a new queue if ``given`` is None.
         """
         queue = self._given_or_new_queue(scope, given, mistakes)
+        Registry.of(scope).consumers.add(queue.queue, scope)
         if needs := self._retry_needs(fifo=queue.queue.fifo):
             needs.check(mistakes, queue)
             needs.warn_of_crashes(scope, queue)
@@ -129,6 +131,8 @@ class ConsumerOptions:
             }
             check_given_queue(mistakes, given, timeout=self.timeout, window=self.max_batching_window, settings=unused)
             return given
+        if given is not None:  # so that the MessageQueue reports a low maxReceiveCount together with other mistakes
+            Registry.of(scope).consumers.add(given, scope)
         fifo = self.fifo is not None or (given is not None and given.fifo)
         receive_count = default_receive_count(self.max_attempts, fifo=fifo, timeout=self.timeout)
         retention = self.retention

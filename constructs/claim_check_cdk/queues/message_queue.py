@@ -145,8 +145,10 @@ class MessageQueue(Construct):
             outage: The longest S3 or database outage to ride out without dead-lettering valid messages. It determines
                 ``max_receive_count``. Defaults to 6 hours.
             max_receive_count: The number of receives after which SQS moves a message to the DLQ, up to 1,000. The
-                default and minimum is enough to outlast ``outage``, and never less than 50. On a FIFO queue, it also
-                covers waiting behind nine failing messages in the same group, at five attempts each.
+                default is enough to outlast ``outage``, and never less than 50. On a FIFO queue, it also covers waiting
+                behind nine failing messages in the same group, at five attempts each. If a pipeline or an ingest reads
+                the queue, or the queue blocks, the default is also the minimum. For a consumer that doesn't use this
+                library, pass the number of attempts that a message should get, such as 5.
             max_message_size: The largest message that the queues accept, from 1 KiB to 1 MiB. Defaults to 1 MiB, which
                 is set explicitly in the template.
             encryption_key: A customer managed KMS key for both queues. By default, they use SQS managed keys (SSE-SQS).
@@ -163,6 +165,7 @@ class MessageQueue(Construct):
         self._key = encryption_key
         self._archived_seconds = 0
         fifo = fifo or _blocking_options_of(queue)
+        self._outage_seconds = _outage_seconds(outage)
         self._least_receives = _least_receives(outage, fifo=fifo is not None or (queue is not None and queue.fifo))
         terms = _Terms(
             fifo=fifo,
@@ -188,6 +191,8 @@ class MessageQueue(Construct):
         self._dead_letter_seconds = self._check_dead_letters(mistakes, dead_letter_retention, terms.dead_letter_queue)
         _check_receive_count(mistakes, terms, outage, self._least_receives)
         self.max_receive_count = self._least_receives if terms.max_receive_count is None else terms.max_receive_count
+        if self._blocks or _has_library_consumer(queue):
+            self._check_least_receives(mistakes)
         mistakes.raise_all()
 
         # Create the queues.
@@ -289,7 +294,10 @@ class MessageQueue(Construct):
             return
         yield from rules.check_message_size(queue, self.max_message_bytes)
         yield from rules.check_retention(queue)
-        yield from rules.check_receive_count(queue, self._least_receives)
+        if self._blocks or _has_library_consumer(self.queue):
+            yield from rules.check_receive_count(queue, self._least_receives)
+        else:
+            yield from rules.check_reaches_dead_letter_queue(queue)
         if self._timeout_seconds is not None:
             yield from rules.check_visibility(queue, timeout=self._timeout_seconds, window=self._window_seconds)
         if self.dead_letter_queue is None:
@@ -301,6 +309,20 @@ class MessageQueue(Construct):
         dead_letter_queue = templates.resource_of(self.dead_letter_queue)
         if dead_letter_queue is not None:
             yield from rules.check_pair(templates, queue, dead_letter_queue)
+
+    def _check_least_receives(self, mistakes: Mistakes) -> None:
+        """Report a maxReceiveCount that wouldn't outlast an outage. A pipeline or an ingest calls this by name."""
+        count = known(self.max_receive_count)
+        if count is not None and count < self._least_receives:
+            outage = format_seconds(self._outage_seconds)
+            in_group = ", behind nine failing messages in its group" if self.fifo else ""
+            mistakes.add(
+                "max_receive_count",
+                count,
+                limit=f"must be at least {self._least_receives} (an outage of {outage}{in_group})",
+                fix="raise it, leave it out to have it computed, or pass a shorter outage to a MessageQueue; to limit "
+                "retries, use the consumer's max_attempts",
+            )
 
     def _warn_of_imported(self, dead_letter_retention: Duration | None) -> None:
         """Add a warning that lists the requirements for imported queues, which this app can't check."""
@@ -458,6 +480,14 @@ def _blocks(fifo: FifoOptions | None) -> bool:
     return fifo is not None and fifo.on_poison == "block"
 
 
+def _has_library_consumer(queue: sqs.IQueue | None) -> bool:
+    """Return whether a pipeline or an ingest reads a queue.
+
+    Those count attempts themselves, so maxReceiveCount is only a backstop. For any other consumer, it's the limit.
+    """
+    return queue is not None and bool(Registry.of(queue).consumers.of(queue))
+
+
 def _blocking_options_of(queue: sqs.IQueue | None) -> FifoOptions | None:
     """Return the FIFO options if another `MessageQueue` has set up this queue with ``on_poison="block"``, or None.
 
@@ -561,15 +591,8 @@ def _check_receive_count(mistakes: Mistakes, terms: _Terms, outage: Duration | N
             fix="keep messages longer, or plan for a shorter outage",
         )
     count = known(terms.max_receive_count)
-    if count is not None and count < least:
-        in_group = ", behind nine failing messages in its group" if terms.fifo else ""
-        mistakes.add(
-            "max_receive_count",
-            count,
-            limit=f"must be at least {least} (an outage of {format_seconds(seconds)}{in_group})",
-            fix="raise it, leave it out to have it computed, or pass a shorter outage to a MessageQueue; to limit "
-            "retries, use the consumer's max_attempts",
-        )
+    if count is not None and count < 1:
+        mistakes.add("max_receive_count", count, limit="must be at least 1", fix="raise it, or leave it out")
     if count is not None and count > SQS_MAX_RECEIVE_COUNT:
         limit = f"must be at most {SQS_MAX_RECEIVE_COUNT}, the SQS limit"
         mistakes.add("max_receive_count", count, limit=limit, fix="leave it out to have it computed")

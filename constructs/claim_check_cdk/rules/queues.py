@@ -7,7 +7,7 @@ from typing import Final
 
 from claim_check.limits import SQS_MAX_MESSAGE_BYTES, SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.base.durations import DAY, format_seconds
-from claim_check_cdk.rules.findings import Finding, rule
+from claim_check_cdk.rules.findings import Finding, Severity, rule
 from claim_check_cdk.rules.resource_policies import check_single_policy, check_tls
 from claim_check_cdk.rules.template import PLACEHOLDER, Resource, Templates, UnknownValueError
 
@@ -74,6 +74,30 @@ def check_retention(queue: Resource) -> Iterator[Finding]:
             limit = f"must be more than {name} = {hidden} s, or SQS deletes messages while they are hidden"
             value = f"MessageRetentionPeriod = {format_seconds(kept)}"
             yield Finding("message-retention", queue, value, limit, "pass a longer retention, or remove the override")
+
+
+def check_reaches_dead_letter_queue(queue: Resource) -> Iterator[Finding]:
+    """Check that a failing message doesn't expire first, if each of its receives takes a whole visibility timeout."""
+    try:
+        if queue.raw(DEAD_LETTER_TARGET) is None:
+            return
+        count = receive_count_of(queue)
+        visibility = number_of(queue, "VisibilityTimeout")
+        delay = number_of(queue, "DelaySeconds")
+    except UnknownValueError:  # Not reported as unverified, because no guarantee covers another consumer.
+        return
+    kept = at_most(queue, "MessageRetentionPeriod", SQS_MAX_RETENTION_SECONDS)
+    if kept <= count * visibility + delay:
+        value = f"MessageRetentionPeriod = {format_seconds(kept)}"
+        limit = (
+            f"must be more than maxReceiveCount x VisibilityTimeout + DelaySeconds = {count} x {visibility} s + "
+            f"{delay} s, or a failing message expires before it reaches the DLQ"
+        )
+        fix = (
+            "give the queue a lower max_receive_count, such as 5, or a longer retention; if its consumer uses this "
+            "library, acknowledge this warning instead"
+        )
+        yield Finding("message-retention", queue, value, limit, fix, severity=Severity.WARNING)
 
 
 @rule

@@ -292,9 +292,9 @@ def test_payload_retention_includes_queue_retention_dlq_retention_and_visibility
             "visibility_timeout",
             "= 5400 s",
         ),
-        ({"max_receive_count": 5}, "max_receive_count", "must be at least 57 (an outage of 6 h"),
+        ({"max_receive_count": 0}, "max_receive_count", "must be at least 1"),
         (
-            {"max_receive_count": 101, "fifo": FifoOptions(on_poison="dead-letter")},
+            {"max_receive_count": 101, "fifo": FifoOptions(on_poison="block")},
             "max_receive_count",
             "must be at least 102 (an outage of 6 h, behind nine failing messages in its group)",
         ),
@@ -362,7 +362,7 @@ def test_all_invalid_settings_are_reported_together() -> None:
             "Queue",
             dead_letter_retention=cdk.Duration.days(2),
             visibility_timeout=cdk.Duration.seconds(1),
-            max_receive_count=3,
+            max_receive_count=0,
         )
     assert {mistake.argument for mistake in raised.value.mistakes} == {
         "dead_letter_retention",

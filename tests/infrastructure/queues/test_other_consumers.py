@@ -1,0 +1,95 @@
+"""A queue's maxReceiveCount has a minimum for this library's consumer, and must fit the retention for any other."""
+
+import inspect
+import runpy
+
+import aws_cdk as cdk
+import pytest
+from aws_cdk import aws_s3 as s3
+from aws_cdk import aws_sqs as sqs
+from aws_cdk.assertions import Template
+
+from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue, S3Ingest
+from tests.support.templates import HANDLER, PACKAGE, cfn_at, new_stack, rules_of, warnings_of, without_function
+
+FIFO = FifoOptions(on_poison="dead-letter")
+TIMEOUT = cdk.Duration.minutes(10)
+
+
+@pytest.fixture
+def stack():
+    return new_stack(**{"claim-check:strict-template": True})
+
+
+@pytest.fixture(scope="module", params=["original", "copy"])
+def queue_class(request):
+    if request.param == "original":
+        return MessageQueue
+    return runpy.run_path(inspect.getfile(MessageQueue))["MessageQueue"]
+
+
+def ingest(stack, **arguments):
+    bucket = s3.Bucket(stack, "Files")
+    return S3Ingest(stack, "Ingest", bucket=bucket, apply_put=HANDLER, handler_package=PACKAGE, **arguments)
+
+
+@pytest.mark.parametrize("fifo", [None, FIFO])
+def test_five_receives_are_accepted_without_a_warning(stack, fifo):
+    MessageQueue(stack, "Orders", fifo=fifo, function_timeout=TIMEOUT, max_receive_count=5)
+    without_function(stack)  # a pipeline that reads another queue
+    Template.from_stack(stack).has_resource_properties("AWS::SQS::Queue", {"RedrivePolicy": {"maxReceiveCount": 5}})
+    assert not rules_of(stack) & {"message-retention", "receive-count"}
+
+
+def test_a_message_that_would_expire_first_is_only_a_warning_under_the_strict_flag(stack):
+    MessageQueue(stack, "Orders", fifo=FIFO, function_timeout=TIMEOUT)
+    (warning,) = warnings_of(stack, "message-retention")
+    assert "102 x 3600 s" in warning
+
+
+@pytest.mark.parametrize("count, delay, warns", [(959, 0, False), (960, 0, True), (959, 360, True)])
+def test_the_warning_begins_where_the_delay_and_the_receives_fill_the_retention(stack, count, delay, warns):
+    queue = MessageQueue(stack, "Orders", max_receive_count=count)
+    cfn_at(queue, "Queue").add_property_override("DelaySeconds", delay)
+    assert rules_of(stack) == ({"message-retention"} if warns else set())
+
+
+def test_a_queue_that_blocks_has_no_dlq_to_warn_about(stack):
+    MessageQueue(stack, "Orders", fifo=FifoOptions(on_poison="block"), visibility_timeout=cdk.Duration.hours(12))
+    assert rules_of(stack) == set()
+
+
+@pytest.mark.parametrize("reader", [without_function, ingest])
+@pytest.mark.parametrize("unwrapped", [False, True])
+def test_this_librarys_consumers_reject_five_receives(stack, queue_class, reader, unwrapped):
+    queue = queue_class(stack, "Orders", function_timeout=TIMEOUT, max_receive_count=5)
+    with pytest.raises(InvalidSettingsError, match="at least 57") as raised:
+        reader(stack, queue=queue.queue if unwrapped else queue)
+    assert [mistake.argument for mistake in raised.value.mistakes] == ["max_receive_count"]
+
+
+def test_a_fifo_pipeline_keeps_its_higher_minimum(stack):
+    queue = MessageQueue(stack, "Orders", fifo=FIFO, function_timeout=TIMEOUT, max_receive_count=101)
+    with pytest.raises(InvalidSettingsError, match="at least 102"):
+        without_function(stack, queue=queue)
+
+
+def test_an_override_cannot_lower_a_pipelines_count(stack, queue_class):
+    queue = queue_class(stack, "Orders", function_timeout=TIMEOUT)
+    without_function(stack, queue=queue)
+    cfn_at(queue, "Queue").add_property_override("RedrivePolicy.maxReceiveCount", 20)
+    with pytest.raises(RuntimeError, match="maxReceiveCount = 20: must be at least 57"):
+        Template.from_stack(stack)
+
+
+@pytest.mark.parametrize("given", ["construct", "queue", "import"])
+def test_a_queue_that_a_pipeline_reads_gets_no_warning(stack, queue_class, given):
+    queue = queue_class(stack, "Orders", function_timeout=TIMEOUT, max_receive_count=200)
+    imported = sqs.Queue.from_queue_arn(stack, "Imported", queue.queue.queue_arn)
+    without_function(stack, queue={"construct": queue, "queue": queue.queue, "import": imported}[given])
+    assert "message-retention" not in rules_of(stack)
+
+
+def test_a_fifo_pipelines_own_queue_gets_no_warning(stack):
+    without_function(stack, fifo=FIFO, timeout=TIMEOUT)
+    assert "message-retention" not in rules_of(stack)
