@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from claim_check_cdk.packaging.code_folders import file_versions
-from claim_check_cdk.packaging.uv import BundlingError, find_uv, report, run_offline_first
+from claim_check_cdk.packaging.uv import BundlingError, find_uv, index_failure, report, run_offline_first
 
 _ABOUT_THE_BUILD: Final = (".dist-info/RECORD", ".dist-info/WHEEL")
 """Files that change with the version of the build backend."""
@@ -42,10 +42,8 @@ def _build(member: Path, kept: Path, _file_versions: object) -> Path:
         command = [find_uv(), "build", "--wheel", "--python", sys.executable, "--out-dir", str(output)]
         done = run_offline_first(command, cwd=member, DIST_EXTRA_CONFIG=str(settings))
         if done.returncode != 0:
-            raise BundlingError(
-                f"The workspace member {member} could not be built. Fix: correct it, so that uv build --wheel succeeds "
-                f"in that folder. {report(done)}"
-            )
+            advice = index_failure(done) or "Fix: correct it, so that uv build --wheel succeeds in that folder."
+            raise BundlingError(f"The workspace member {member} could not be built. {advice} {report(done)}")
         (wheel,) = output.glob("*.whl")
         if not wheel.stem.endswith("-any"):
             raise BundlingError(

@@ -13,6 +13,9 @@ from typing import Final
 
 _REPORT_CHARACTERS: Final = 2000
 
+_INDEX_FAILURES: Final = ("Failed to fetch", "not found in the package registry")
+"""What uv reports for a failed request, and for a package that the index denies or lacks."""
+
 _DRIVERS_WITHOUT_WHEELS: Final = {"psycopg-c": "psycopg[binary]", "psycopg2": "psycopg2-binary"}
 """PostgreSQL drivers that are compiled against the machine's libpq, each with the package to use instead."""
 
@@ -61,11 +64,28 @@ def known_cause(failed: subprocess.CompletedProcess[str], cwd: Path | None) -> s
     """Return the cause and the fix if uv, which ran in ``cwd``, failed for a reason that no other version would fix."""
     if "Distribution not found at" in failed.stderr:
         return f"A local file wasn't found. A relative path starts from {cwd or Path.cwd()}. Fix: correct the path."
+    if cause := index_failure(failed):
+        return cause
     names = re.findall(r"[\w-]+", failed.stderr)
     for driver, replacement in _DRIVERS_WITHOUT_WHEELS.items():
         if driver in names:
             return f"{driver} has no wheels for Linux. Fix: depend on {replacement} instead, which includes libpq."
     return None
+
+
+def index_failure(failed: subprocess.CompletedProcess[str]) -> str | None:
+    """Return the cause and the fix if uv couldn't get a package from its index.
+
+    uv reports a 401 or 403 like a package that doesn't exist, so the advice covers both.
+    """
+    words = " ".join(re.findall(r"\w+", failed.stderr))  # some versions of uv wrap their lines
+    if not any(phrase in words for phrase in _INDEX_FAILURES):
+        return None
+    return (
+        "The package index is unreachable, denies access, or doesn't have a package. Fix: check the index's URL and "
+        "credentials, your network, and the package's name. If the index or a proxy has its own certificate "
+        "authority, set SSL_CERT_FILE to a file that includes it."
+    )
 
 
 def describe_platform(options: Sequence[str]) -> str:
