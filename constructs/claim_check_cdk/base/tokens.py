@@ -96,3 +96,8 @@ def lazy_text(produce: Callable[[], int]) -> str:
 def number_text(number: float) -> str:
     """Convert a whole number, which may be a token, to a string."""
     return Tokenization.stringify_number(number) if is_token(number) else str(int(number))
+
+
+def differ(first: str | None, second: str | None) -> bool:
+    """Return whether two accounts or Regions are known to be different. With a token, the result is False."""
+    return known(first) is not None and known(second) is not None and first != second

@@ -14,8 +14,8 @@ from aws_cdk import aws_events as events
 from aws_cdk import aws_sns as sns
 from constructs import IConstruct
 
+from claim_check_cdk.base.tokens import differ
 from claim_check_cdk.monitoring.alarm_set import HOURLY_GAP, AlarmSet, Metrics, Rule
-from claim_check_cdk.routes.subscription_checks import differ
 
 _NAME: Final = "LostEvents"
 _LOST_BY_RULE: Final = Rule(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import cast
+from typing import Final, cast
 
 from aws_cdk import Annotations, IResource, Stack
 from aws_cdk import aws_iam as iam
@@ -13,15 +13,18 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct, Dependable, IConstruct
 
 from claim_check_cdk.base.acknowledgements import acknowledge_arn, owner_of_policies
-from claim_check_cdk.base.tokens import known, with_placeholders
+from claim_check_cdk.base.tokens import differ, known, with_placeholders
 from claim_check_cdk.base.validation import Mistakes, is_imported
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.services import AWS_MANAGED_KEYS, AWS_MANAGED_SQS_KEY, check_service_can_send
 from claim_check_cdk.rules.template import Templates
 
+_ROLE_BEFORE_LOOKUP: Final = ":role/DUMMY_ARN"
+"""The end of the placeholder that ``Role.from_lookup`` returns in the synthesis that requests the lookup."""
+
 
 def is_foreign(grantee: iam.IGrantable, resource: IResource) -> bool:
-    """Return whether a grantee is in a different account than a resource, or can't have identity policies."""
+    """Return whether a grantee may be in a different account than a resource, or can't have identity policies."""
     principal, home = grantee.grant_principal, resource.env.account
     account = getattr(principal, "principal_account", None)
     if isinstance(principal, iam.PrincipalBase):
@@ -93,17 +96,30 @@ def refuse_foreign(grantee: iam.IGrantable, resource: IResource, reason: str) ->
     """Reject a grantee that would need a resource policy. Call this where the constructs don't support such grants.
 
     Raises:
-        InvalidSettingsError: The grantee is in another account, or can't have identity policies.
+        InvalidSettingsError: The grantee is known to be in another account, or can't have identity policies.
     """
     mistakes = Mistakes(f"A grant on '{resource.node.path}'")
     mistakes.require(
-        not is_foreign(grantee, resource),
+        _takes_identity_policy(grantee.grant_principal, resource),
         "grantee",
         type(grantee.grant_principal).__name__,
         f"must be a role or user of account {known(resource.env.account) or 'AWS::AccountId'}: {reason}",
         "let the principal assume a role in that account, and pass that role",
     )
     mistakes.raise_all()
+
+
+def _takes_identity_policy(principal: iam.IPrincipal, resource: IResource) -> bool:
+    """Return whether a principal's own policy can grant it a resource.
+
+    Like the CDK's grants, this assumes that an unknown account is the resource's. `is_foreign` assumes the opposite,
+    because a resource policy works in both cases.
+    """
+    if isinstance(principal, iam.PrincipalBase):
+        return False
+    if not differ(getattr(principal, "principal_account", None), resource.env.account):
+        return True
+    return _ROLE_BEFORE_LOOKUP in str(principal.policy_fragment.principal_json)
 
 
 def with_key(grant: iam.Grant, grantee: iam.IGrantable, key: kms.IKey | None, *actions: str) -> iam.Grant:

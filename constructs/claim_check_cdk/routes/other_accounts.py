@@ -10,8 +10,7 @@ from aws_cdk import Annotations, Stack
 from aws_cdk import aws_s3 as s3
 from constructs import Construct
 
-from claim_check_cdk.base.tokens import with_placeholders
-from claim_check_cdk.routes.subscription_checks import differ
+from claim_check_cdk.base.tokens import differ, with_placeholders
 
 _PSEUDO_PARAMETERS: Final = {"AWS::AccountId": "account", "AWS::Region": "region"}
 """Each pseudo parameter that depends on a stack's environment, and the stack attribute that has the same value."""

@@ -11,7 +11,7 @@ from aws_cdk import aws_events as events
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 
-from claim_check_cdk.base.tokens import known
+from claim_check_cdk.base.tokens import differ
 from claim_check_cdk.base.validation import Mistakes, is_imported
 from claim_check_cdk.routes.filter_syntax import OR
 
@@ -117,8 +117,3 @@ def _refuse_cycle(mistakes: Mistakes, queue: sqs.IQueue, stack: Stack, sender: s
         f"its policy must name the {sender} in '{stack.node.path}', so the two stacks would depend on each other",
         f"create the queue in '{stack.node.path}', or {other_fix}",
     )
-
-
-def differ(first: str, second: str) -> bool:
-    """Return whether two accounts or Regions are known to be different. With a token, the result is False."""
-    return known(first) is not None and known(second) is not None and first != second
