@@ -30,7 +30,9 @@ def queue_class(request):
 
 def ingest(stack, **arguments):
     bucket = s3.Bucket(stack, "Files")
-    return S3Ingest(stack, "Ingest", bucket=bucket, apply_put=HANDLER, handler_package=PACKAGE, **arguments)
+    return S3Ingest(
+        stack, "Ingest", bucket=bucket, apply_put=HANDLER, apply_delete=HANDLER, handler_package=PACKAGE, **arguments
+    )
 
 
 @pytest.mark.parametrize("fifo", [None, FIFO])
