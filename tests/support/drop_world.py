@@ -11,8 +11,8 @@ from claim_check import Table
 from claim_check.foreign.drop_processor import DropProcessor
 from claim_check.foreign.repeated_uploads import RepeatedUploads
 from claim_check.settings import DropLocation
-from claim_check.testing.objects import InMemoryObjects
 from tests.support.fakes.inbox_reader import FakeInboxReader
+from tests.support.fakes.s3_times import RoundingObjects
 from tests.support.harness import Fakes
 
 DROPS = "drops"
@@ -48,7 +48,7 @@ def locations(once_per):
     return tuple(location._replace(once_per=once_per) for location in LOCATIONS)
 
 
-class DropObjects(InMemoryObjects):
+class DropObjects(RoundingObjects):
     """Adds version listings, both for the library and in the form of an S3 client, with one key per page."""
 
     def versions(self, *, bucket, key, most):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from claim_check.consume.outcomes import Outcome
@@ -70,8 +70,11 @@ class IngestWorld:
         *,
         ledger: LedgerTable | None = None,
         objects: ObjectReader | None = None,
+        skew: float = 0,
         **settings: Any,
     ) -> S3Ingester:
+        """Create an ingester whose clock is ``skew`` seconds ahead of S3's."""
+        runtime = self.clock.runtime(telemetry=self.telemetry, new_id=lambda: f"token-{next(self.ids)}")
         fields = {**SETTINGS, "dlq_url": DLQ, "max_object_bytes": 10**6, "concurrency": 4, **settings}
         return S3Ingester(
             put,
@@ -80,7 +83,7 @@ class IngestWorld:
             ledger=ledger or self.ledger,
             objects=objects or self.bucket,
             queue=self.queue,
-            runtime=self.clock.runtime(telemetry=self.telemetry, new_id=lambda: f"token-{next(self.ids)}"),
+            runtime=replace(runtime, now=lambda: self.clock.now() + skew),
         )
 
     def reconciliation(self, *, dry_run: bool = False, **options: Any) -> LedgerReconciliation:

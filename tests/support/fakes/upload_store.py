@@ -13,13 +13,13 @@ from claim_check.errors import MissingPayload
 from claim_check.limits import UNCONFIRMED_SECONDS
 from claim_check.object_keys import TAG_STATE, TAG_UNCONFIRMED
 from claim_check.payloads.objects import SignedPut
-from claim_check.testing.objects import InMemoryObjects
+from tests.support.fakes.s3_times import RoundingObjects
 
 OK, FORBIDDEN, EXISTS, BAD_DIGEST = 200, 403, 412, 400
 
 
 @dataclass
-class FakeUploadStore(InMemoryObjects):
+class FakeUploadStore(RoundingObjects):
     """An `InMemoryObjects` that also implements `UploadStore`.
 
     Attributes:

@@ -198,6 +198,7 @@ def test_an_upload_about_to_expire_cannot_be_confirmed(age: int, late: bool) -> 
     """``age`` is what is left until an hour before the rule strikes."""
     setup = UploadWorld()
     setup.uploaded(declaration())
+    setup.world.clock.advance(1)  # S3 rounds the upload's time up
     setup.world.clock.advance(UNCONFIRMED_SECONDS - MARGIN - age)
     if late:
         refused(setup, declaration(), 410, "sha256")
