@@ -47,15 +47,16 @@ def test_the_cli_prints_the_correct_deadline_for_a_dead_letter_after_a_failed_re
     assert "ShortLived" in account.cli("dlq list").output
 
 
-@pytest.mark.parametrize("build, day", [(pipeline, 14), (fifo, 17)], ids=["standard", "fifo"])
-def test_a_message_keeps_its_age_when_sqs_moves_it_to_the_dlq_unless_the_queue_is_fifo(account, shop, build, day):
+@pytest.mark.parametrize("build, spare_days", [(pipeline, 0), (fifo, 3)], ids=["standard", "fifo"])
+def test_the_deadline_of_a_message_that_sqs_moved_counts_from_when_it_was_sent(account, shop, build, spare_days):
+    """A FIFO queue restarts the retention, but the message doesn't say when."""
     shop.deploy(build)
     account.function("consumer").enabled = False
     shop.publish("order", group_id="customer")
     account.wait_until(day=3)
     while shop.queue.messages:
         shop.queue.receive(1, visibility_seconds=0)
-    assert day_of(account, shop.invariants.outlive_printed_deadline()) == day
+    assert day_of(account, shop.invariants.outlive_printed_deadline(spare_days=spare_days)) == 14
 
 
 def test_the_cli_shows_the_14_day_sqs_expiry_for_a_dead_letter_when_archiving_is_stopped(account, shop):

@@ -44,14 +44,17 @@ class Invariants:
             if function.entry_point == "consumer":
                 self._nothing_stays_longer_than_documented(ConsumerSettings.from_environment(function.variables))
 
-    def outlive_printed_deadline(self):
-        """Wait past the deadline that ``dlq list`` prints now, and return it. A redrive must work just that long."""
+    def outlive_printed_deadline(self, *, spare_days=0):
+        """Wait past the deadline that ``dlq list`` prints now, and return it. A redrive must work just that long.
+
+        ``spare_days`` is how much longer it must work if the CLI can know only the earliest possible deadline.
+        """
         account = self._account
         printed = re.search(r"Retention ends in ([\d.]+) (\w+)", account.cli("dlq list").output)
         unit = _UNITS[printed[2]]
         seconds = float(printed[1]) * unit
         deadline = account.clock.now() + seconds
-        account.wait(days=(seconds - unit / 10) / DAY)  # it's rounded
+        account.wait(days=spare_days + (seconds - unit / 10) / DAY)  # it's rounded
         assert self._can_be_redriven(), "the printed deadline is too late"
         account.wait(days=2)  # the archive runs daily here, and S3 expires at midnight
         assert not self._can_be_redriven(), "the printed deadline is too early"

@@ -15,7 +15,7 @@ _DEDUPLICATION_SECONDS = 5 * MINUTE
 
 @dataclass(eq=False, kw_only=True)
 class Message:
-    """A message. Its retention counts from ``sent_at``, and it came to its current queue at ``arrived_at``."""
+    """A message. It was first sent at ``sent_at``, and came to its current queue at ``arrived_at``."""
 
     id: str
     body: str
@@ -74,8 +74,12 @@ class Queue:
     def messages(self):
         """The messages that haven't expired."""
         oldest = self._now() - self.retention
-        self._messages = [message for message in self._messages if message.sent_at > oldest]
+        self._messages = [message for message in self._messages if self._retained_since(message) > oldest]
         return list(self._messages)
+
+    def _retained_since(self, message):
+        """A move restarts a message's retention only on a FIFO queue."""
+        return message.arrived_at if self.fifo else message.sent_at
 
     def visible(self):
         """The messages that wait, including those in a blocked FIFO group."""
@@ -153,12 +157,11 @@ class Queue:
         self._messages = []
 
     def _move(self, message, dlq):
-        """Move a message to the dead-letter queue. Its retention restarts only on a FIFO queue."""
+        """Move a message to the dead-letter queue. It keeps its ``SentTimestamp``."""
         self._messages.remove(message)
         message.arrived_at = self._now()
         message.system["DeadLetterQueueSourceArn"] = self.arn
         if self.fifo:
-            message.sent_at = message.arrived_at
             message.system["MessageDeduplicationId"] = message.id
         dlq._messages.append(message)
 

@@ -31,8 +31,9 @@ def rounds(number, *received, is_full=False, dry_seconds=0.0):
         pytest.param((rounds(19, MOVED, dry_seconds=1) + rounds(1, MOVED, is_full=True)) * 3, False, id="refilled"),
     ],
 )
-def test_a_read_ends_only_once_it_has_caught_up(history, is_over):
-    backlog = Backlog(began_at=1001.0, counted_at=1001.0, count=5)
+@pytest.mark.parametrize("ordered", [False, True], ids=["standard", "FIFO"])
+def test_a_read_ends_only_once_it_has_caught_up(history, is_over, ordered):
+    backlog = Backlog(began_at=1001.0, counted_at=1001.0, count=5, ordered=ordered)
     for one in history:
         backlog.note_round(**one)
     assert backlog.is_over == is_over

@@ -17,6 +17,11 @@ from tests.support.harness import TENANT
 DELETE = ("delete", "--reason", "HandlerFailed")
 REDRIVE = ("redrive", "--no-canary", "--settle", "0s", "--rate", "1000")
 ONLY_FIFO = pytest.mark.parametrize("world", ["FIFO"], indirect=True)
+MOVED = [
+    pytest.param({"moved_by_sqs": True}, id="moved by SQS"),
+    pytest.param({"moved_by_sqs": True, "resets_time": True}, id="moved with a new time"),
+]
+COPIED_OR_MOVED = [pytest.param({}, id="copied by the consumer"), *MOVED]
 
 
 @pytest.fixture(params=["standard", "FIFO"])
@@ -37,19 +42,19 @@ def erase(world, tenant=TENANT):
 
 
 @pytest.mark.parametrize("every", [0.02, 0.9])
-@pytest.mark.parametrize("moved_by_sqs", [False, True])
-def test_other_tenants_arrivals_neither_prolong_nor_fail_an_erasure(world, moved_by_sqs, every):
+@pytest.mark.parametrize("move", COPIED_OR_MOVED)
+def test_other_tenants_arrivals_neither_prolong_nor_fail_an_erasure(world, move, every):
     world.dead(25)
-    arrivals = Arrivals(world, first=0.1, every=max(every, 0.2) if moved_by_sqs else every, moved_by_sqs=moved_by_sqs)
+    arrivals = Arrivals(world, first=0.1, every=max(every, 0.2) if move else every, **move)
     began = world.clock.now()
     assert erase(world) == (25, [])
     assert world.dead_ids() == arrivals.ids != []
     assert world.clock.now() - began < 30
 
 
-@pytest.mark.parametrize("moved_by_sqs", [False, True])
-def test_an_erasure_fails_if_the_tenants_messages_keep_arriving(world, moved_by_sqs):
-    Arrivals(world, tenant=TENANT, moved_by_sqs=moved_by_sqs)
+@pytest.mark.parametrize("move", COPIED_OR_MOVED)
+def test_an_erasure_fails_if_the_tenants_messages_keep_arriving(world, move):
+    Arrivals(world, tenant=TENANT, **move)
     _, (problem,) = erase(world)
     assert "still arriving" in problem
 
@@ -63,7 +68,7 @@ CONCEALING = [
     pytest.param({}, id="later"),
     pytest.param({"first": 0.1}, id="from the first second"),
     pytest.param({"first": 0.1, "every": math.inf}, id="only in the first second"),
-    pytest.param({"moved_by_sqs": True}, id="moved by SQS"),
+    *MOVED,
     pytest.param({"count": 1}, id="lagging count"),
 ]
 
@@ -112,10 +117,11 @@ def test_an_arrival_in_the_first_second_does_not_make_up_for_a_blocked_message(w
     assert (count, "could not be searched" in problem) == (0, True)
 
 
-def test_old_messages_that_sqs_moved_are_not_mistaken_for_the_arrivals_beside_them(world):
+@pytest.mark.parametrize("move", MOVED)
+def test_old_messages_that_sqs_moved_are_not_mistaken_for_the_arrivals_beside_them(world, move):
     for _ in range(25):
         world.moved_by_sqs(world.send())
-    Arrivals(world, first=0.1, moved_by_sqs=True)
+    Arrivals(world, first=0.1, **move)
     assert erase(world) == (25, [])
 
 
@@ -152,6 +158,17 @@ def test_a_command_takes_what_was_there_whatever_the_operators_clock_says(world,
     world.dlq = lambda: replace(dlq, runtime=replace(dlq.runtime, now=lambda: world.clock.now() + skew))
     command.run(*words, "--go")
     assert world.dead_ids() == arrivals.ids
+
+
+@pytest.mark.parametrize("move", MOVED)
+@pytest.mark.parametrize("words", [DELETE, REDRIVE], ids=["delete", "redrive"])
+def test_a_command_ends_while_sqs_keeps_moving_messages(world, command, words, move):
+    world.dead(25)
+    arrivals = Arrivals(world, **move)
+    began = world.clock.now()
+    command.run(*words, "--tenant", TENANT, "--go")
+    assert world.dead_ids() == arrivals.ids != []
+    assert world.clock.now() - began < 60
 
 
 def test_a_redrive_lists_its_arrivals_and_succeeds(world):
