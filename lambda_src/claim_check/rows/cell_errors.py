@@ -33,13 +33,13 @@ class CellErrors:
         declared = field.declared_type or field.type
         expected = declared.description
         text = cell.strip() if isinstance(cell, str) and len(cell) <= LONGEST_VALUE else ""
-        readings = declared.notation.readings(text) if declared.notation else {}
+        possible_values = declared.notation.possible_values(text) if declared.notation else {}
         if declared.notation is DATES and self._format.date_format:
             expected = f"a {'date' if declared is DATE else 'date and time'} in the form {self._format.date_format}"
-        elif declared is INTEGER and any(self._is_shortened(text, number) for number in readings.values()):
+        elif declared is INTEGER and any(self._is_shortened(text, number) for number in possible_values.values()):
             expected += ": its exponent stands for missing digits"
-        elif len(readings) == 1 and _converts(declared.convert, *readings.values()):
-            [convention] = readings
+        elif len(possible_values) == 1 and _converts(declared.convert, *possible_values.values()):
+            [convention] = possible_values
             return InvalidRow(f"column {field.name!r} is written with {convention}, unlike the rest of the file")
         elif declared.is_container and isinstance(cell, str) and text.lower() not in PLACEHOLDERS:
             return InvalidRow(f"column {field.name!r} is not {expected}", lambda: UNPARSED_TEXT_ADVICE)

@@ -49,7 +49,7 @@ class ColumnEvidence:
         self._is_lenient = table.is_lenient
         self._proofs: dict[str, int] = {}
         self._first_proof_lines: dict[str, int] = {}
-        self._only_whole_readings: Counter[str] = Counter()
+        self._only_whole_values: Counter[str] = Counter()
         self._rejected_conventions: set[str] = set()
         self._ambiguous_cells = 0
         self._first_ambiguous_line = 0
@@ -79,9 +79,9 @@ class ColumnEvidence:
 
         For example, ``13/02/2026`` proves that the day comes first, while ``01/02/2026`` is counted as ambiguous.
         """
-        readings = clue.readings
-        if len(readings) == 1:
-            [convention] = readings
+        possible_values = clue.possible_values
+        if len(possible_values) == 1:
+            [convention] = possible_values
             if convention in self._proofs:
                 self._proofs[convention] += 1
             else:
@@ -95,9 +95,11 @@ class ColumnEvidence:
         self._ambiguous_cells += 1
         self._has_ambiguous_comma |= "," in clue.cell
         if self._field.type is INTEGER:
-            whole = [convention for convention, number in readings.items() if number == number.to_integral_value()]
+            whole = [
+                convention for convention, number in possible_values.items() if number == number.to_integral_value()
+            ]
             if len(whole) == 1:
-                self._only_whole_readings.update(whole)
+                self._only_whole_values.update(whole)
 
     def add_rejected(self, line: int, clue: Clue) -> None:
         """Record what a cell from a rejected row suggests about how its column writes numbers or dates.
@@ -105,10 +107,10 @@ class ColumnEvidence:
         A rejected row is unreliable, so its cell is used only as evidence against a format. For example, ``01.13.2026``
         is evidence against reading the column's dates with the day first.
         """
-        if self._notation is DOTTED_DATES and DAY_FIRST not in clue.readings:
+        if self._notation is DOTTED_DATES and DAY_FIRST not in clue.possible_values:
             self.add(line, clue)
-        elif self._field.type is INTEGER and len(clue.readings) == 1:
-            self._rejected_conventions.update(clue.readings)
+        elif self._field.type is INTEGER and len(clue.possible_values) == 1:
+            self._rejected_conventions.update(clue.possible_values)
 
     def convention(self) -> str | None:
         """Return how the column writes numbers or dates: decimal point or comma, or day first or month first.
@@ -125,7 +127,7 @@ class ColumnEvidence:
         if self._is_default_unopposed():
             return DAY_FIRST if self._notation is DOTTED_DATES else DECIMAL_POINT
         counts = Counter(self._proofs)
-        for convention, count in self._only_whole_readings.items():
+        for convention, count in self._only_whole_values.items():
             if self._proofs.keys() | self._rejected_conventions <= {convention}:
                 counts[convention] += count
         for convention, count in counts.items():

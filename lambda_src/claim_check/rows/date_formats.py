@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
-from claim_check.rows.notations import iso_reading, read_time
+from claim_check.rows.notations import read_iso, read_time
 
 ISO_DATE_FORMAT: Final = "%Y-%m-%d"
 
@@ -39,7 +39,7 @@ def read_date(cell: str, date_format: str, *, is_timestamp: bool) -> datetime | 
     with suppress(ValueError):
         day = datetime.strptime(match["date"], date_format)  # noqa: DTZ007 - only the date is used
         return datetime.combine(day, read_time(match["time"]))
-    return iso_reading(cell) if is_timestamp else None
+    return read_iso(cell) if is_timestamp else None
 
 
 def formats_for(cell: str) -> list[str]:

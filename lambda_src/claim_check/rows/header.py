@@ -12,7 +12,7 @@ from claim_check.rows.columns import NAME_CHARACTERS_SHOWN, StatedColumns
 from claim_check.rows.csv_records import Record
 from claim_check.rows.models import Model
 from claim_check.rows.names import match_key
-from claim_check.rows.notations import PLACEHOLDERS, date_readings, number_readings
+from claim_check.rows.notations import PLACEHOLDERS, possible_dates, possible_numbers
 
 _MAX_TITLE_ROWS: Final = 20
 _LABEL_AND_VALUE: Final = 2
@@ -238,7 +238,7 @@ def _starts_table(records: Sequence[Record], index: int, header_index: int) -> b
     has_values = _heads_values([records[index], *rows], 0)
     if width > _LABEL_AND_VALUE:
         return has_values or len(rows) > 1
-    kinds_of_rows = {tuple(bool(date_readings(cell)) for cell in row if cell) for _, row in rows}
+    kinds_of_rows = {tuple(bool(possible_dates(cell)) for cell in row if cell) for _, row in rows}
     return has_values and (bool(shared_names) or (len(rows) > 1 and len(kinds_of_rows) == 1))
 
 
@@ -285,11 +285,11 @@ def _has_names(records: Sequence[Record], index: int) -> bool:
 
 def is_value(cell: str) -> bool:
     """Return whether a cell is a number or a date."""
-    return bool(number_readings(cell) or date_readings(cell))
+    return bool(possible_numbers(cell) or possible_dates(cell))
 
 
 def _is_period(cell: str) -> bool:
-    return bool(_YEAR.fullmatch(cell) or date_readings(cell))
+    return bool(_YEAR.fullmatch(cell) or possible_dates(cell))
 
 
 def _filled(cells: list[str]) -> int:

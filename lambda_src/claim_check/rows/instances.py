@@ -25,10 +25,10 @@ Planner: TypeAlias = Callable[[tuple[str, ...]], RowBuilder]
 _Step: TypeAlias = tuple[str, CellReader, tuple[str | None, ...], Field]
 """How to convert a column: its field's name, its reader, the cells that count as blank, and its field."""
 
-_NULL_READING: Final = "{}=null;"
+_NULL_RESOLUTION: Final = "{}=null;"
 
 
-def plan_dicts(nulls: Sequence[str], readings: list[str], columns: tuple[str, ...]) -> RowBuilder:
+def plan_dicts(nulls: Sequence[str], resolutions: list[str], columns: tuple[str, ...]) -> RowBuilder:
     """Return a builder that turns rows into dicts. This is the `Planner` when there is no model."""
     has_gaps = "" in columns
 
@@ -40,7 +40,7 @@ def plan_dicts(nulls: Sequence[str], readings: list[str], columns: tuple[str, ..
             for position, (column, cell) in enumerate(row.items()):
                 if cell in nulls:
                     row[column] = None
-                    readings.append(_NULL_READING.format(position))
+                    resolutions.append(_NULL_RESOLUTION.format(position))
         return row
 
     return build
@@ -53,7 +53,7 @@ class InstancePlanner:
         self._model = model
         self._nulls = tuple(file_format.nulls or ())
         self._is_json = is_json
-        self._readings = readers.readings
+        self._resolutions = readers.resolutions
         self._errors = CellErrors(file_format, readers, is_json=is_json)
         self._readers = {field.name: readers.for_field(field) for field in model.fields}
         self._step_by_column = NameCache(lambda column: self._step(column, *fields_of([column], model)))
@@ -110,7 +110,7 @@ class InstancePlanner:
     def _add_blank(self, values: dict[str, Any], field: Field, position: int, cell: str | None) -> None:
         marker = cell if cell in self._nulls else None
         if marker is not None:
-            self._readings.append(_NULL_READING.format(position))
+            self._resolutions.append(_NULL_RESOLUTION.format(position))
             cell = None
         if field.nullable and (field.required or cell is None):
             values[field.name] = None

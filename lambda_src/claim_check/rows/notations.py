@@ -1,6 +1,6 @@
 """Parses numbers and dates under each convention: decimal point or comma, and day or month first.
 
-A *reading* is a cell's value under one convention.
+A cell has one possible value for each convention under which it's valid.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ class Notation(NamedTuple):
     Numbers have a decimal point or a decimal comma. Dates have the day first or the month first.
 
     Attributes:
-        readings: Parses a cell under both conventions, and returns the valid results by convention.
+        possible_values: Parses a cell under both conventions, and returns the valid results by convention.
         ambiguity: Explains, for an error message, why the two results can differ.
     """
 
-    readings: Callable[[str], dict[str, Any]]
+    possible_values: Callable[[str], dict[str, Any]]
     conventions: tuple[str, str]
     ambiguity: str
 
 
-def is_ambiguous(readings: dict[str, Any]) -> bool:
+def is_ambiguous(possible_values: dict[str, Any]) -> bool:
     """Return whether a cell has more than one possible value, as ``01/02/2026`` does (January 2 or February 1)."""
-    return len(set(readings.values())) > 1
+    return len(set(possible_values.values())) > 1
 
 
 def _number_pattern(decimal_mark: str, thousands_mark: str) -> re.Pattern[str]:
@@ -109,20 +109,20 @@ _CLOCK: Final = re.compile(
 _NOON: Final = 12
 
 
-def number_readings(cell: str) -> dict[str, Decimal]:
+def possible_numbers(cell: str) -> dict[str, Decimal]:
     """Return a cell's numeric value under each decimal convention in which it's valid."""
     if common := _COMMON_NUMBER.fullmatch(cell):
         number = Decimal(cell)
         return {DECIMAL_POINT: number} if common[1] else {DECIMAL_POINT: number, DECIMAL_COMMA: number}
-    readings: dict[str, Decimal] = {}
+    possible_values: dict[str, Decimal] = {}
     if len(cell) > LONGEST_VALUE:
-        return readings
+        return possible_values
     for convention, pattern in _NUMBERS.items():
         if match := pattern.fullmatch(cell):
             sign = match["sign"].replace("\u2212", "-")
             whole = match["whole"].replace(match["mark"] or " ", "")
-            readings[convention] = Decimal(f"{sign}{whole}.{match['fraction'] or ''}{match['exponent'] or ''}")
-    return readings
+            possible_values[convention] = Decimal(f"{sign}{whole}.{match['fraction'] or ''}{match['exponent'] or ''}")
+    return possible_values
 
 
 def is_shortened(cell: str, number: Decimal, release: str | None = None) -> bool:
@@ -141,7 +141,7 @@ def is_disputed(cell: str, number: Decimal) -> bool:
     return is_shortened(cell, number, "0.5") and not is_shortened(cell, number, "0.6")
 
 
-def iso_reading(cell: str) -> datetime | None:
+def read_iso(cell: str) -> datetime | None:
     """Parse a cell as an ISO 8601 date or timestamp, or return None."""
     if _ISO_DATE.fullmatch(cell):
         with suppress(ValueError):
@@ -149,30 +149,30 @@ def iso_reading(cell: str) -> datetime | None:
     return None
 
 
-def date_readings(cell: str) -> dict[str, datetime]:
+def possible_dates(cell: str) -> dict[str, datetime]:
     """Parse a cell as a day-first date and as a month-first date. Return the valid results, keyed by date order.
 
     For example, ``01/02/2026`` gives two results, and ``13/02/2026`` gives only the day-first result.
     """
-    if moment := iso_reading(cell):
+    if moment := read_iso(cell):
         return dict.fromkeys(_EITHER_ORDER, moment)
-    readings: dict[str, datetime] = {}
+    possible_values: dict[str, datetime] = {}
     for pattern, conventions in _DATES:
         if match := pattern.fullmatch(cell):
             with suppress(ValueError):
                 month = _MONTHS.get(match["month"].lower()) or int(match["month"])
                 day = date(int(match["year"]), month, int(match["day"]))
-                readings |= dict.fromkeys(conventions, datetime.combine(day, read_time(match["time"] or "0:00")))
-    return readings
+                possible_values |= dict.fromkeys(conventions, datetime.combine(day, read_time(match["time"] or "0:00")))
+    return possible_values
 
 
-def _dotted_date_readings(cell: str) -> dict[str, date]:
-    readings = {}
+def _possible_dotted_dates(cell: str) -> dict[str, date]:
+    possible_values = {}
     if match := _DOTTED_DATE.fullmatch(cell):
         for convention, day, month in ((DAY_FIRST, "day", "month"), (MONTH_FIRST, "month", "day")):
             with suppress(ValueError):
-                readings[convention] = date(int(match["year"]), int(match[month]), int(match[day]))
-    return readings
+                possible_values[convention] = date(int(match["year"]), int(match[month]), int(match[day]))
+    return possible_values
 
 
 def read_time(cell: str) -> time:
@@ -189,8 +189,8 @@ def read_time(cell: str) -> time:
 
 
 NUMBERS: Final = Notation(
-    number_readings, (DECIMAL_POINT, DECIMAL_COMMA), "its comma or point can separate thousands or decimals"
+    possible_numbers, (DECIMAL_POINT, DECIMAL_COMMA), "its comma or point can separate thousands or decimals"
 )
-DATES: Final = Notation(date_readings, _EITHER_ORDER, "its day or its month can come first")
-DOTTED_DATES: Final = DATES._replace(readings=_dotted_date_readings)
-"""Both possible readings of a date with dots. Without an explicit format, `DATES` always puts the day first."""
+DATES: Final = Notation(possible_dates, _EITHER_ORDER, "its day or its month can come first")
+DOTTED_DATES: Final = DATES._replace(possible_values=_possible_dotted_dates)
+"""Both possible values of a date with dots. Without an explicit format, `DATES` always puts the day first."""

@@ -12,7 +12,7 @@ from typing import Final
 
 from claim_check.errors import InvalidPayload
 from claim_check.rows.csv_records import RARE_IN_NAMES, SEPARATORS, Dialect, without_quoted_text
-from claim_check.rows.notations import DECIMAL_COMMA, number_readings
+from claim_check.rows.notations import DECIMAL_COMMA, possible_numbers
 
 _COMMA_BETWEEN_DIGITS: Final = re.compile(r"\d,\d")
 """Removing a quoted cell from ``a|12,"b"`` leaves ``12,``, which would otherwise pass as a number."""
@@ -51,7 +51,7 @@ def _fits_half(rows: list[str], separator: str, width: int) -> bool:
 
 def _has_decimal_comma(rows: list[str], separator: str) -> bool:
     cells = (cell.strip() for row in rows for cell in row.split(separator))
-    return any(_COMMA_BETWEEN_DIGITS.search(cell) and DECIMAL_COMMA in number_readings(cell) for cell in cells)
+    return any(_COMMA_BETWEEN_DIGITS.search(cell) and DECIMAL_COMMA in possible_numbers(cell) for cell in cells)
 
 
 def _has_quoted_decimal_comma(lines: list[str], quote: str) -> bool:

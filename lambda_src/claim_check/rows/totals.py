@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from claim_check.rows.csv_records import Record
 from claim_check.rows.footer import MAX_GUESSED_FOOTER_ROWS
-from claim_check.rows.notations import number_readings
+from claim_check.rows.notations import possible_numbers
 
 TOTAL: Final = "total"
 """The only label that is recognized as part of a longer one, such as ``East Total``."""
@@ -65,7 +65,7 @@ class Totals:
         """
         self.data: list[Record] = []
         self._is_lenient = is_lenient
-        self._sums = _ColumnSums(records, number_readings if is_lenient else _amount_readings)
+        self._sums = _ColumnSums(records, possible_numbers if is_lenient else _possible_amounts)
         self._reject = reject
         self._adjacent_rows: list[LabeledRow] = []
         self._last_total_line = 0
@@ -114,7 +114,7 @@ class Totals:
         cells = row.record[1]
         first, *others = filter(None, cells)
         label = first.lower().removesuffix(":")
-        is_number = [bool(number_readings(cell)) for cell in others]
+        is_number = [bool(possible_numbers(cell)) for cell in others]
         if not any(is_number):
             return self._is_sum_of_amounts(row, label, in_footer=in_footer)
         follows_total = row.above is not None and row.above[0] == self._last_total_line
@@ -150,7 +150,7 @@ class Totals:
 
     def _is_unlabeled_sum(self, record: Record) -> bool:
         cells = record[1]
-        if "" not in cells or not all(map(number_readings, filter(None, cells))):
+        if "" not in cells or not all(map(possible_numbers, filter(None, cells))):
             return False
         sums = self._sums
         return sums.has_unusual_gap(record) and (sums.has_sum(record, min_rows=2) or sums.has_unknown_sum(record))
@@ -162,7 +162,7 @@ def is_total_in_footer(record: Record, above: Iterator[Record]) -> bool:
     if any(cell in LABELS or TOTAL in cell.removesuffix(":").split() for cell in cells):
         return True
     min_rows = 2 if "" in cells else _ROWS_FOR_SUM_ALONE
-    return _ColumnSums(chain(above, [record]), _amount_readings).has_sum(record, min_rows=min_rows)
+    return _ColumnSums(chain(above, [record]), _possible_amounts).has_sum(record, min_rows=min_rows)
 
 
 @dataclass(slots=True)
@@ -179,9 +179,9 @@ class _ColumnSums:
     is read only as far as needed.
     """
 
-    def __init__(self, records: Iterator[Record], readings_of: Callable[[str], dict[str, Decimal]]) -> None:
+    def __init__(self, records: Iterator[Record], numbers_of: Callable[[str], dict[str, Decimal]]) -> None:
         self._records = records
-        self._readings_of = readings_of
+        self._numbers_of = numbers_of
         self._unread: Record | None = None
         self._total_lines: set[int] = set()
         self._of_file: dict[tuple[int, str], _Sum] = defaultdict(_Sum)
@@ -231,10 +231,10 @@ class _ColumnSums:
 
     def _add(self, cells: list[str]) -> None:
         for column, cell in enumerate(cells):
-            readings = self._readings_of(cell)
-            if not readings:
+            possible_values = self._numbers_of(cell)
+            if not possible_values:
                 (self._columns_with_text if cell else self._columns_with_gaps).add(column)
-            for convention, number in readings.items():
+            for convention, number in possible_values.items():
                 exponent = int(number.as_tuple().exponent)
                 for total in (self._of_file[column, convention], self._of_group[column, convention]):
                     total.value += number
@@ -244,9 +244,9 @@ class _ColumnSums:
 
     def _numbers(self, record: Record) -> Iterator[tuple[tuple[int, str], Decimal]]:
         for column, cell in enumerate(record[1]):
-            for convention, number in self._readings_of(cell).items():
+            for convention, number in self._numbers_of(cell).items():
                 yield (column, convention), number
 
 
-def _amount_readings(cell: str) -> dict[str, Decimal]:
-    return number_readings(cell) or number_readings(cell.translate(_WITHOUT_CURRENCY).strip())
+def _possible_amounts(cell: str) -> dict[str, Decimal]:
+    return possible_numbers(cell) or possible_numbers(cell.translate(_WITHOUT_CURRENCY).strip())

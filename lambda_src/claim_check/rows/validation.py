@@ -70,7 +70,7 @@ class TypedRows:
         February. ``tx.load`` uses this to check that a resumed load parses the file in the same way.
         """
         build, readers = self._builder(self._assumptions[0], checked_by=self._checked_by)
-        return build, readers.readings
+        return build, readers.resolutions
 
     def fits(self, record: object) -> bool:
         """Return whether a skipped record would have been a valid row."""
@@ -96,7 +96,7 @@ class TypedRows:
         build, readers = builder_for(self._assumptions[0])
         self._checked_by = readers
         clues = readers.clues
-        readings = readers.readings
+        resolutions = readers.resolutions
         for line, record in records:
             evidence.accepted_rows += 1
             try:
@@ -112,8 +112,8 @@ class TypedRows:
                 if clues:
                     evidence.add(line, clues, instance)
                     clues.clear()
-            if readings:
-                readings.clear()
+            if resolutions:
+                resolutions.clear()
         return evidence
 
     def _fits_otherwise(
@@ -134,7 +134,7 @@ class TypedRows:
         for assumed in self._assumptions[1:]:
             build, readers = builder_for(assumed)
             readers.clues.clear()
-            readers.readings.clear()
+            readers.resolutions.clear()
             try:
                 instance = build(record)
             except InvalidRow:
@@ -147,7 +147,7 @@ class TypedRows:
         return for_cell() or self._table.layout_advice(line, record)
 
     def _is_open(self, clue: Clue) -> bool:
-        return clue.field.name not in self._conventions and is_ambiguous(clue.readings)
+        return clue.field.name not in self._conventions and is_ambiguous(clue.possible_values)
 
     def _settle(self, evidence: _Evidence) -> bool:
         """Choose each column's decimal mark or day-month order, based on the cells recorded in ``evidence``.
@@ -203,7 +203,10 @@ def _was_parsed_by_validator(clue: Clue, instance: object) -> bool:
     Pydantic always reads a dot as the decimal point, and doesn't accept commas. So a custom validator must have parsed
     the cell if the cell has a comma, or if ``instance`` holds a different value than pydantic would produce.
     """
-    if len(clue.readings) == 1:
+    if len(clue.possible_values) == 1:
         return False
     value = getattr(instance, clue.field.attribute, None)
-    return "," in clue.cell or value not in (clue.readings[DECIMAL_POINT], float(clue.readings[DECIMAL_POINT]))
+    return "," in clue.cell or value not in (
+        clue.possible_values[DECIMAL_POINT],
+        float(clue.possible_values[DECIMAL_POINT]),
+    )
