@@ -59,7 +59,7 @@ def key_of(*, tenant: str = TENANT, event_type: str) -> str:
     return f"{PAYLOAD_PREFIX}tenants/{tenant}/{event_type}/object"
 
 
-def furnish(aws: EmbeddedAws, functions: Mapping[str, Function]) -> None:
+def put_objects_to_read(aws: EmbeddedAws, functions: Mapping[str, Function]) -> None:
     """Put an object at every place that a call below reads, so that root can read it."""
     for function in functions.values():
         keys = [

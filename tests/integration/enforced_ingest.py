@@ -28,19 +28,21 @@ _READS: Final = ("get", "look")
 
 
 def ingest(function: Function, *, with_version: bool = True) -> None:
-    """An object is written, and its event handed over."""
-    key, facts = _written(function)
+    """An object is written, and its notification is delivered."""
+    key, object_fields = _put_new_object(function)
     if not with_version:
-        facts.pop("versionId", None)
-    row = _handed_over(function, _event(function, key, "ObjectCreated:Put", sequencer="01", **facts))
+        object_fields.pop("versionId", None)
+    row = _deliver_and_read_row(
+        function, _notification(function, key, "ObjectCreated:Put", sequencer="01", **object_fields)
+    )
     if row is None or row.object is None:
         raise CaseFailed(f"the ledger says {row}")
 
 
 def ingest_removal(function: Function) -> None:
-    """An object is removed, and its event handed over."""
-    row = _handed_over(
-        function, _event(function, f"incoming/{uuid.uuid4().hex}", "ObjectRemoved:Delete", sequencer="01")
+    """An object is removed, and its notification is delivered."""
+    row = _deliver_and_read_row(
+        function, _notification(function, f"incoming/{uuid.uuid4().hex}", "ObjectRemoved:Delete", sequencer="01")
     )
     if row is None or row.object is not None:
         raise CaseFailed(f"the ledger says {row}")
@@ -48,13 +50,13 @@ def ingest_removal(function: Function) -> None:
 
 def ingest_failing(function: Function) -> None:
     """The handler's table is not there: the failure is counted, and the message hidden for its backoff."""
-    key, facts = _written(function)
-    body = json.dumps(_event(function, key, "ObjectCreated:Put", sequencer="01", **facts))
+    key, object_fields = _put_new_object(function)
+    body = json.dumps(_notification(function, key, "ObjectCreated:Put", sequencer="01", **object_fields))
     message = received(function, body)
     record = record_of(function, body, message_id=message["MessageId"], receipt_handle=message["ReceiptHandle"])
     try:
-        answer = invoke(function, {"Records": [record]}, INVENTORY_TABLE="none")
-        if not answer["batchItemFailures"]:
+        response = invoke(function, {"Records": [record]}, INVENTORY_TABLE="none")
+        if not response["batchItemFailures"]:
             raise CaseFailed("the message did not fail")
         left = function.aws.hidden_until(function.queue_url)[message["MessageId"]] - time.time()
         if left > HIDDEN_SECONDS / 2:
@@ -67,14 +69,14 @@ def ingest_failing(function: Function) -> None:
 
 
 def ingest_dead_lettering(function: Function) -> None:
-    answer = invoke(function, {"Records": [record_of(function, "no notification")]})
-    if answer["batchItemFailures"]:
+    response = invoke(function, {"Records": [record_of(function, "no notification")]})
+    if response["batchItemFailures"]:
         raise CaseFailed("it was not dead-lettered")
 
 
-def compare(function: Function) -> None:
-    """An object that nobody told of is found, and an event queued for it."""
-    _written(function)
+def reconcile(function: Function) -> None:
+    """An object that had no notification is found, and an event is queued for it."""
+    _put_new_object(function)
     key = to_dynamodb(ledger_checkpoint_key(f"{function.variables['CLAIM_CHECK_INGEST_NAME']}#{function.bucket}"))
     function.aws.dynamodb.delete_item(TableName=function.variables["CLAIM_CHECK_INGEST_LEDGER_TABLE"], Key=key)
     report = invoke(function, {}, CLAIM_CHECK_INGEST_GRACE_SECONDS="0", CLAIM_CHECK_INGEST_EVERY_SECONDS="0")
@@ -82,9 +84,9 @@ def compare(function: Function) -> None:
         raise CaseFailed(str(report))
 
 
-def look_again(function: Function) -> None:
-    """What a reconciliation does before it calls an object gone: it reads its row and looks at it, in this role."""
-    key, _ = _written(function)
+def recheck_object(function: Function) -> None:
+    """Read an object's ledger row and metadata, as a reconciliation does before it reports a deletion."""
+    key, _ = _put_new_object(function)
     ledger = DynamoDbLedger(function.clients.dynamodb, function.variables["CLAIM_CHECK_INGEST_LEDGER_TABLE"])
     ledger.read(bucket=function.bucket, key=key)
     source = S3ObjectStore(function.clients.s3)
@@ -99,21 +101,21 @@ def forward(function: Function) -> None:
         raise CaseFailed("it was not sent")
 
 
-def _written(function: Function) -> tuple[str, dict[str, Any]]:
+def _put_new_object(function: Function) -> tuple[str, dict[str, Any]]:
     key = f"incoming/{uuid.uuid4().hex}.txt"
     put = function.aws.s3.put_object(Bucket=function.bucket, Key=key, Body=b"content")
     version = put.get("VersionId")
     return key, {"size": 7, "eTag": put["ETag"].strip('"'), **({"versionId": version} if version else {})}
 
 
-def _event(function: Function, key: str, name: str, **of_object: Any) -> dict[str, Any]:
-    s3 = {"bucket": {"name": function.bucket}, "object": {"key": quote_plus(key, safe="/"), **of_object}}
+def _notification(function: Function, key: str, name: str, **object_fields: Any) -> dict[str, Any]:
+    s3 = {"bucket": {"name": function.bucket}, "object": {"key": quote_plus(key, safe="/"), **object_fields}}
     return {"Records": [{"eventSource": "aws:s3", "eventName": name, "s3": s3}]}
 
 
-def _handed_over(function: Function, event: Mapping[str, Any]) -> LedgerRow | None:
-    answer = invoke(function, {"Records": [record_of(function, json.dumps(event))]})
-    if answer["batchItemFailures"]:
+def _deliver_and_read_row(function: Function, event: Mapping[str, Any]) -> LedgerRow | None:
+    response = invoke(function, {"Records": [record_of(function, json.dumps(event))]})
+    if response["batchItemFailures"]:
         raise CaseFailed("the message failed")
     ledger = DynamoDbLedger(function.aws.dynamodb, function.variables["CLAIM_CHECK_INGEST_LEDGER_TABLE"])
     return ledger.read(bucket=function.bucket, key=event["Records"][0]["s3"]["object"]["key"])
@@ -125,8 +127,8 @@ CASES: Final = {
     "ingest a removal": ingest_removal,
     "ingest, failing": ingest_failing,
     "ingest, dead_lettering": ingest_dead_lettering,
-    "compare": compare,
-    "look again": look_again,
+    "compare": reconcile,
+    "look again": recheck_object,
     "forward": forward,
 }
 
@@ -134,7 +136,7 @@ CASES: Final = {
 # --- Denials --------------------------------------------------------------------------------------------------------
 
 
-def furnish(aws: EmbeddedAws, functions: Mapping[str, Function]) -> None:
+def put_objects_to_read(aws: EmbeddedAws, functions: Mapping[str, Function]) -> None:
     """Put an object at every place that a call below reads, so that root can read it."""
     for function in functions.values():
         if "CLAIM_CHECK_INGEST_BUCKET" in function.variables:
@@ -148,21 +150,21 @@ class IngestCalls(Calls):
 
     Attributes:
         ingester: The ingester of its ingest, which may be itself.
-        neighbour: The ingester of another ingest.
+        other_ingester: The ingester of another ingest.
     """
 
     ingester: Function
-    neighbour: Function
+    other_ingester: Function
 
     @property
-    def _reads(self) -> bool:
+    def _reads_objects(self) -> bool:
         return self.own.kind in {"ingester", "ingest_reconciliation"}
 
     def allowed(self) -> dict[str, Call]:
         """What stands beside the denials: the same calls where the function may make them."""
         queue = self.own.queue_url
         calls: dict[str, Call] = {}
-        if self._reads:
+        if self._reads_objects:
             objects = self._objects("its objects", self.own.bucket, OBJECT)
             calls |= {name: call for name, call in objects.items() if name.startswith(_READS)}
             bucket = self.own.bucket
@@ -179,14 +181,16 @@ class IngestCalls(Calls):
             **self._foreign_queue("another queue", self.other.queue_url),
             **self._its_queues(),
             **self._objects("another bucket", self.other.bucket, OUTSIDE),
-            **self._objects("another ingest's bucket", self.neighbour.bucket, OBJECT),
-            **_every_call_on("another ingest's ledger", self.neighbour.variables["CLAIM_CHECK_INGEST_LEDGER_TABLE"]),
+            **self._objects("another ingest's bucket", self.other_ingester.bucket, OBJECT),
+            **_every_call_on(
+                "another ingest's ledger", self.other_ingester.variables["CLAIM_CHECK_INGEST_LEDGER_TABLE"]
+            ),
             **_every_call_on("another pipeline's inbox", self.other.variables["CLAIM_CHECK_INBOX_TABLE"]),
             **self._ledger(),
             **self._account(),
         }
         objects = self._objects("its objects", ingester.bucket, OBJECT)
-        granted = _READS if self._reads else ()
+        granted = _READS if self._reads_objects else ()
         found |= {name: call for name, call in objects.items() if not name.startswith(granted)}
         if ingester.variables["CLAIM_CHECK_INGEST_NAME"] == "inventory":
             found |= self._objects("its bucket outside the prefix", ingester.bucket, OUTSIDE)
@@ -200,8 +204,8 @@ class IngestCalls(Calls):
         receives = self.own.kind == "ingester"
         calls = self._foreign_queue("its queue", queue)
         found = {name: call for name, call in calls.items() if name.startswith("send") == receives}
-        of_dlq = self._foreign_queue("its dead-letter queue", dlq)
-        return found | {name: call for name, call in of_dlq.items() if not (receives and name.startswith("send"))}
+        dlq_calls = self._foreign_queue("its dead-letter queue", dlq)
+        return found | {name: call for name, call in dlq_calls.items() if not (receives and name.startswith("send"))}
 
     def _ledger(self) -> dict[str, Call]:
         calls = _every_call_on("its ledger", self.ingester.variables["CLAIM_CHECK_INGEST_LEDGER_TABLE"])
@@ -217,8 +221,14 @@ def calls_of(functions: Mapping[str, Function], own: Function) -> IngestCalls:
     """The calls of a function of an ingest."""
     ingesters = [one for one in functions.values() if one.kind == "ingester"]
     (ingester,) = (one for one in ingesters if one.queue_url == own.queue_url)
-    neighbour = next(one for one in ingesters if one is not ingester)
+    other_ingester = next(one for one in ingesters if one is not ingester)
     other = next(one for one in functions.values() if one.kind == "consumer")
     return IngestCalls(
-        own=own, consumer=other, other=other, siblings=[], narrow=False, ingester=ingester, neighbour=neighbour
+        own=own,
+        consumer=other,
+        other=other,
+        siblings=[],
+        narrow=False,
+        ingester=ingester,
+        other_ingester=other_ingester,
     )

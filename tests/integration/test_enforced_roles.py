@@ -32,7 +32,7 @@ from demo.scenario import Scenario
 from demo.wallet import Wallet
 from tests.integration import enforced, enforced_archive, enforced_ingest, enforced_outbox, enforced_reconciler
 from tests.integration.enforced import Function
-from tests.integration.enforced_denials import Caller, Calls, furnish, is_denied, key_of
+from tests.integration.enforced_denials import Caller, Calls, is_denied, key_of, put_objects_to_read
 from tests.support.cloudformation import DeployedStack
 from tests.support.deployed import deploy
 from tests.support.effort import sampled
@@ -274,8 +274,8 @@ def _passes(case: Callable[[Function], None], function: Function) -> bool:
 @pytest.fixture(scope="module")
 def root(aws: EmbeddedAws, functions: dict[str, Function]) -> Caller:
     """The account's root, and something to read wherever a function should not."""
-    furnish(aws, {label: one for label, one in functions.items() if one.stack != enforced_ingest.STACK})
-    enforced_ingest.furnish(aws, functions)
+    put_objects_to_read(aws, {label: one for label, one in functions.items() if one.stack != enforced_ingest.STACK})
+    enforced_ingest.put_objects_to_read(aws, functions)
     return Caller(aws.session)
 
 
