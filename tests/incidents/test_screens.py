@@ -36,7 +36,7 @@ pytestmark = pytest.mark.integration
 HOSTILE = "<img/src=x/onerror=alert(1)>'\"&"
 TENANTS = ("acme", "globex", "initech")
 PHONE = (400, 800)
-PICTURE = (1360, 760)
+PICTURE = (1360, 750)
 COMMANDS = (
     "status",
     "dlq list --consumer orders --messages",
