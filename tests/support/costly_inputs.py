@@ -4,6 +4,7 @@ import resource
 import sys
 from datetime import date
 from decimal import Decimal
+from itertools import product
 from typing import Annotated
 
 import pytest
@@ -48,8 +49,9 @@ def accents_in_a_header():
 
 
 def repeated_key_among_many():
-    extras = "".join(f'"{number}":1,' for number in range(90_000))
-    assert "'price' twice" in error_of(f'{{{extras}"Price":1,"PRICE":1}}', Shipment, max_rejects=0)
+    spellings = map("".join, product(["box", "day", "Day"], *["_- "] * 9))
+    members = ",".join(f'"{spelling}":1' for spelling in spellings)
+    assert "'box' twice" in error_of(f"{{{members}}}", Shipment, max_rejects=0)
 
 
 def repeated_column():
