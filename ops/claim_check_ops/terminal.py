@@ -49,6 +49,9 @@ json_editor = ContextVar[Callable[[dict[str, Any]], object] | None]("json_editor
 INLINE_COMMAND: Final = re.compile(r"""`(?:claim-check|aws) (?:'[^']*'|"[^"]*"|[^`'"])*`""")
 """Matches a command between backticks in a sentence. Its quoted arguments can contain backticks too."""
 
+_KEPT_ON_ONE_LINE: Final = re.compile(rf"{INLINE_COMMAND.pattern}|claim-check [\w-]+ [\w-]+")
+"""Also matches a command in one of the library's errors, which has no backticks or options."""
+
 _UNBREAKABLE_SPACE: Final = "\0"  # printable text never contains it
 _UNLIMITED: Final = 1_000_000
 _UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "min"))
@@ -160,7 +163,7 @@ def wrapped(text: str, *, indent: int = 0) -> list[str]:
     A command between backticks stays on one line, however long it is, because a shell would run each line separately.
     """
     lines = textwrap.wrap(
-        INLINE_COMMAND.sub(lambda command: command[0].replace(" ", _UNBREAKABLE_SPACE), printable_prose(text)),
+        _KEPT_ON_ONE_LINE.sub(lambda command: command[0].replace(" ", _UNBREAKABLE_SPACE), printable_prose(text)),
         columns(),
         initial_indent=" " * indent,
         subsequent_indent=" " * (indent + 4),

@@ -1,9 +1,14 @@
 """Summaries say only what went wrong, and the views of one message lead to the place where it did."""
 
+import io
 import json
+import re
 import shlex
 from dataclasses import replace
 from unittest.mock import Mock
+from urllib.error import HTTPError
+
+import pytest
 
 from claim_check_ops.local import function_output
 from claim_check_ops.local.commands import deployed_lines
@@ -53,3 +58,20 @@ def test_local_up_folds_the_librarys_frames_in_a_traceback_that_a_handler_logs(m
         "      f()",
         "  KeyError: 1",
     ]
+
+
+@pytest.mark.parametrize("in_a_load", [False, True])
+def test_dlq_list_shows_each_http_status_as_a_cause_of_its_own(tmp_path, monkeypatch, in_a_load):
+    statuses = [401, 503, 401]
+
+    def call_service(*_):
+        with HTTPError("https://example.com", statuses.pop(), "", {}, io.BytesIO()) as error:
+            raise error
+
+    def load(_, tx):
+        tx.load([1], call_service)
+
+    world = DlqWorld()
+    world.die(*[world.send() for _ in statuses], handler=load if in_a_load else call_service)
+    printed = " ".join(Command(world, tmp_path, monkeypatch).run("list").split())
+    assert sorted(re.findall(r"HTTP (\d+)", printed)) == ["401", "503"]

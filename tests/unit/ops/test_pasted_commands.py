@@ -84,6 +84,12 @@ def test_a_command_in_a_sentence_stays_whole(printer, value, capsys, monkeypatch
     assert pasted(copied) == [shlex.split(command)]
 
 
+@pytest.mark.parametrize("start", range(50, 80, 5))
+def test_a_command_that_the_library_names_without_backticks_stays_whole(start, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    assert terminal.wrapped(f"{'x' * start} run claim-check db migrate")[-1].endswith("claim-check db migrate")
+
+
 def test_the_words_around_commands_are_still_wrapped(monkeypatch):
     monkeypatch.setenv("COLUMNS", "20")
     lines = terminal.wrapped("Run `aws s3api restore-object` if it's archived, and then `claim-check dlq list`.")
