@@ -19,7 +19,7 @@ from tests.support.archive_world import AFTER, DAY, REMAINING, ArchiveWorld, bro
 from tests.support.harness import Sent, documents
 
 WHENS: tuple[When, ...] = ("before", "after")
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 
 
 class Story:
@@ -46,7 +46,7 @@ class Story:
     def _archive_but_not_delete(self, first: str) -> None:
         body = self.world.everywhere()[first].body
         self.world.queue.refuse_deletes[body] = 2
-        self.world.faults.fail("archive_put", Unavailable("down"), skip=1, times=EVER)
+        self.world.faults.fail("archive_put", Unavailable("down"), skip=1, times=UNLIMITED)
         self.world.job(inbox=False).run(remaining_seconds=REMAINING)
         assert (self.world.archived(), len(self.world.dead())) == ([first], len(self.due))
 
@@ -101,7 +101,7 @@ CASES = [
 def _die(story: Story, index: int, when: When) -> None:
     """Dead is dead: from that call on nothing of the process has an effect."""
     story.world.faults.fail(None, Crash(), when=when, skip=index)
-    story.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
+    story.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=UNLIMITED)
 
 
 def _lose_the_answer(story: Story, index: int, when: When) -> None:
@@ -135,8 +135,8 @@ def test_a_message_is_never_deleted_before_it_is_stored() -> None:
         stored = set(story.world.archived())
         assert {one for one in story.ids if one not in story.world.dead()} <= stored
 
-    story.world.faults.on(None, look, when="after", times=EVER)
-    story.world.faults.on(None, look, when="before", times=EVER)
+    story.world.faults.on(None, look, when="after", times=UNLIMITED)
+    story.world.faults.on(None, look, when="before", times=UNLIMITED)
     story.run()
     story.nothing_is_lost()
 

@@ -23,7 +23,7 @@ from tests.support.effort import boundaries_of
 from tests.support.foreign_world import FOREIGN_BUCKET, ForeignWorld, identity_of, notification, pointer, size
 from tests.support.harness import BUCKET, DOCUMENTS, EVENT_TYPE, TENANT, documents
 
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 ROUNDS = 60
 MAX_ATTEMPTS = 4
 
@@ -92,7 +92,7 @@ class Path:
     def die_at(self, index: int, when: When) -> None:
         """Dead is dead: from that call on nothing of the process has an effect."""
         self.world.faults.fail(None, Crash(), when=when, skip=index)
-        self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
+        self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=UNLIMITED)
 
     def check(self) -> None:
         effects = [write.key["pk"] for write in self.world.table.applied]

@@ -34,7 +34,7 @@ from tests.support.fifo_producer import QUEUE_SECONDS, producer
 from tests.support.handler_errors import Unreadable
 from tests.support.harness import EVENT_TYPE, TENANT, Fakes, documents
 
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 MAX_ATTEMPTS = 5
 """More than a message can lose to two deaths, and to failing once."""
 ROUNDS = 80
@@ -270,7 +270,7 @@ class Run:
         consumer = self.world.consumer(
             self.handle,
             dead_letter=not blocks,
-            max_attempts=EVER if blocks else MAX_ATTEMPTS,
+            max_attempts=UNLIMITED if blocks else MAX_ATTEMPTS,
             visibility_seconds=QUEUE_SECONDS,
         )
         shorten_before_the_gates(consumer)
@@ -300,7 +300,7 @@ class Run:
     def die_at(self, index: int, when: When) -> None:
         """Dead is dead: from that call on nothing of the process has an effect."""
         self.world.faults.fail(None, Crash(), when=when, skip=index)
-        self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
+        self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=UNLIMITED)
 
     def check(self) -> None:
         world, path = self.world, self.path

@@ -12,7 +12,7 @@ from tests.support.reconciliation_world import DAY, HOUR, ReconciliationFakes
 WANTED = {"take", "save", "page", "get_rows", "rows", "open_rows", "query", "head"}
 
 
-def furnished() -> ReconciliationFakes:
+def world_with_every_kind() -> ReconciliationFakes:
     """A payload of every kind, and a dead pointer."""
     world = ReconciliationFakes()
     world.put("failed")
@@ -28,7 +28,7 @@ def furnished() -> ReconciliationFakes:
 
 def calls() -> list[str]:
     """The calls of a run that nothing disturbs."""
-    world = furnished()
+    world = world_with_every_kind()
     world.run()
     return list(world.faults.calls)
 
@@ -52,7 +52,7 @@ def test_the_crash_scenario_covers_every_kind_of_reconciliation_call() -> None:
 @pytest.mark.parametrize("when", ["before", "after"])
 @PLACES
 def test_a_crashed_run_is_resumed_after_its_lease_expires(place: int, when: When) -> None:
-    world = furnished()
+    world = world_with_every_kind()
     world.faults.crash_at(place, when)
     with pytest.raises(Crash):
         world.tick()
@@ -65,7 +65,7 @@ def test_a_crashed_run_is_resumed_after_its_lease_expires(place: int, when: When
 @pytest.mark.parametrize("when", ["before", "after"])
 @PLACES
 def test_reconciliation_recovers_from_a_lost_response(place: int, when: When) -> None:
-    world = furnished()
+    world = world_with_every_kind()
     world.faults.fail(None, Unavailable("no answer"), when=when, skip=place)
     try:
         report = world.run()
@@ -78,7 +78,7 @@ def test_reconciliation_recovers_from_a_lost_response(place: int, when: When) ->
 @PLACES
 def test_two_concurrent_runs_do_not_corrupt_the_result(place: int) -> None:
     """The other has taken over, since the lease of this one had ended."""
-    world = furnished()
+    world = world_with_every_kind()
 
     def other() -> None:
         world.clock.advance(HOUR)

@@ -23,7 +23,7 @@ from tests.support.dlq_world import DlqWorld
 from tests.support.effort import boundaries_of, sampled
 from tests.support.harness import Sent, documents
 
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 TRIES = 12
 
 NEVER_RAISES = {"change_visibility", "delete_batch", "archive_remove"}
@@ -220,7 +220,7 @@ def test_redrive_recovers_from_a_crash_at_any_call(path: str, when: When) -> Non
     for index, name in boundaries_of(boundaries(path)):
         run = start(path)
         run.world.faults.fail(None, Crash(), when=when, skip=index)
-        run.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
+        run.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=UNLIMITED)
         finish(run, f"died {when} call {index}, {name}, of {boundaries(path)}")
         assert run.deaths == 1, "a boundary that was not reached was not tested"
 
@@ -242,11 +242,11 @@ def test_redrive_recovers_from_a_second_crash(path: str) -> None:
     for (first, _), second in sampled(deaths, every=2):
         run = start(path)
         run.world.faults.fail(None, Crash(), when="after", skip=first)
-        run.world.faults.fail(None, Crash(), when="before", skip=first + 1, times=EVER)
+        run.world.faults.fail(None, Crash(), when="before", skip=first + 1, times=UNLIMITED)
         run._process()
         run.world.clock.advance(400)
         run.world.faults.fail(None, Crash(), when="after", skip=second)
-        run.world.faults.fail(None, Crash(), when="before", skip=second + 1, times=EVER)
+        run.world.faults.fail(None, Crash(), when="before", skip=second + 1, times=UNLIMITED)
         finish(run, f"died after call {first}, and {second} calls later")
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from claim_check.errors import ClaimCheckError, Unavailable
 from claim_check.testing.faults import Crash
-from tests.support.crash_points import EVER
+from tests.support.crash_points import UNLIMITED
 from tests.support.effort import sampled
 from tests.support.replacements import CORRECTED, COUNT, ROWS, ReplacementWorld, csv_file
 
@@ -59,7 +59,7 @@ def test_replace_can_be_repeated_after_a_crash(tmp_path, fifo, when, meanwhile):
     for index, _ in share_of(calls(tmp_path, fifo), turn, turns=len(MEANWHILE)):
         world, sent = failed(tmp_path, fifo)
         world.faults.fail(None, Crash(), when=when, skip=index)
-        world.faults.fail(None, Crash(), skip=index + 1, times=EVER)
+        world.faults.fail(None, Crash(), skip=index + 1, times=UNLIMITED)
         with pytest.raises(Crash):
             world.replace(CORRECTED, settle_seconds=0)
         world.faults.clear()

@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 PATHS = ("duplicates", "redriven", "crashing", "abandoned_dead_lettering", "load")
 if EVERYTHING:
     PATHS += ("batch", "groups", "former_load", "paused_load", "redriven_load")
-EVER = 1e10
+FAR_FUTURE = 1e10
 
 Watch: TypeAlias = Callable[[Faults], Database]
 """Opens the database for a new process, whose exchanges with the server are calls of `faults`; ends the one before."""
@@ -88,7 +88,7 @@ class Rows(dict[str, InboxRow]):
 
     def __init__(self, table: PostgresInbox) -> None:
         self._table = table
-        rows = [*table.open_rows(CONSUMER), *table.completed_rows(CONSUMER, after=0, before=EVER)]
+        rows = [*table.open_rows(CONSUMER), *table.completed_rows(CONSUMER, after=0, before=FAR_FUTURE)]
         super().__init__({row.key: row for row in rows})
 
     def __setitem__(self, key: str, row: InboxRow) -> None:

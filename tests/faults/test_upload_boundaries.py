@@ -21,7 +21,7 @@ from claim_check.testing.faults import Crash, When
 from tests.support.harness import BUCKET
 from tests.support.upload_world import CONTENT, UploadWorld, declaration
 
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 DAY = 86_400
 
 
@@ -91,7 +91,7 @@ def run(path: str, index: int, when: When, *, error: BaseException, dies: bool, 
     PATHS[path](setup)
     setup.world.faults.fail(None, error, when=when, skip=index)
     if dies:  # from there on nothing of the process has an effect
-        setup.world.faults.fail(None, error, when="before", skip=index + 1, times=EVER)
+        setup.world.faults.fail(None, error, when="before", skip=index + 1, times=UNLIMITED)
     with suppress(Crash, Unavailable):
         whole(setup)
     setup.world.faults.clear()

@@ -34,7 +34,7 @@ from tests.support.effort import boundaries_of
 from tests.support.handler_errors import Unreadable
 from tests.support.harness import BUCKET, DOCUMENTS, EVENT_TYPE, TENANT, Fakes, Sent, documents
 
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 MAX_ATTEMPTS = 4
 ROUNDS = 60
 LOAD_ITEMS = 7
@@ -468,7 +468,7 @@ class Run:
     def die_at(self, index: int, when: When) -> None:
         """Crash the process at a call. Nothing that it does afterward has any effect."""
         self.world.faults.fail(None, Crash(), when=when, skip=index)
-        self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=EVER)
+        self.world.faults.fail(None, Crash(), when="before", skip=index + 1, times=UNLIMITED)
 
     def check(self) -> None:
         world, expected = self.world, self.expected

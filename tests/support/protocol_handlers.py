@@ -20,7 +20,7 @@ from tests.support.harness import (
 OUTAGE = Unavailable("the service did not answer")
 
 
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 
 
 def ignoring(message: Message, tx: Transaction) -> None:

@@ -1,4 +1,4 @@
-"""A load of `rows()` continues only with the same readings, and stops at once at a row that cannot be stored."""
+"""A load of `rows()` continues only with the same resolutions, and stops at once at a row that cannot be stored."""
 
 from dataclasses import dataclass
 from datetime import date

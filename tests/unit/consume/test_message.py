@@ -30,8 +30,8 @@ from tests.support.harness import (
     Fakes,
 )
 from tests.support.protocol_handlers import (
-    EVER,
     OUTAGE,
+    UNLIMITED,
     broken,
     failing_until_dead_lettered,
     ignoring,
@@ -133,7 +133,7 @@ def test_a_missing_payload_is_retried_with_growing_delays_and_then_dead_lettered
 def test_access_denied_is_retried_once_and_then_dead_lettered(world: Fakes) -> None:
     """A misconfiguration. The metric of its code is what the alarm watches."""
     sent = world.send()
-    world.faults.fail("open", AccessDenied("no"), times=EVER)
+    world.faults.fail("open", AccessDenied("no"), times=UNLIMITED)
     delays, attempts = failing_until_dead_lettered(world, sent)
     assert delays == [Backoff().delay(1, 0.5)]
     assert attempts == 2

@@ -29,7 +29,7 @@ from tests.support.serial_executor import HereAndNow
 
 pytestmark = pytest.mark.slow
 
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 OUTAGE = Unavailable("the service did not answer")
 LEASE_SECONDS = REMAINING_SECONDS + 5
 
@@ -276,7 +276,7 @@ def test_prolonged_throttling_uses_no_attempts_and_dead_letters_nothing(world: F
     sent = world.send()
     for call in itertools.islice(itertools.cycle(["take", "open", "read", "complete"]), 100):
         world.faults.clear()
-        world.faults.fail(call, OUTAGE, times=EVER)
+        world.faults.fail(call, OUTAGE, times=UNLIMITED)
         world.pass_time()
         with pytest.raises(InfrastructureUnavailable):
             world.deliver()
@@ -394,7 +394,7 @@ def deliver_to_mortal(world: Fakes, handler: Handler, **options: Any) -> None:
             handler(message, tx)
         except Crash:
             dead.set()
-            world.faults.fail(None, Crash(), times=EVER)
+            world.faults.fail(None, Crash(), times=UNLIMITED)
             raise
 
     try:
@@ -434,7 +434,7 @@ def test_a_crash_among_ten_concurrent_handlers_dead_letters_only_the_culprit(wor
             raise Crash
         for _ in range(9):
             assert inside.acquire(timeout=60)
-        world.faults.fail(None, Crash(), times=EVER)
+        world.faults.fail(None, Crash(), times=UNLIMITED)
         dead.set()
         raise Crash
 

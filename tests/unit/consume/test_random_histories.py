@@ -23,7 +23,7 @@ from tests.support.effort import effort
 from tests.support.handler_errors import Unreadable
 from tests.support.harness import REMAINING_SECONDS, Fakes, documents
 
-EVER = 1_000_000
+UNLIMITED = 1_000_000
 MAX_ATTEMPTS = 4
 
 
@@ -144,7 +144,7 @@ class Histories(RuleBasedStateMachine):
         self.history.mishaps += 1
         if mishap.kind == "death":
             faults.fail(None, Crash(), when=mishap.when, skip=mishap.index)
-            faults.fail(None, Crash(), skip=mishap.index + 1, times=EVER)
+            faults.fail(None, Crash(), skip=mishap.index + 1, times=UNLIMITED)
         elif mishap.kind == "no answer":
             for name in ("take", "open", "read", "replace", "complete", "send_batch"):
                 faults.fail(name, Unavailable("no answer"), when=mishap.when, skip=mishap.index // 3)

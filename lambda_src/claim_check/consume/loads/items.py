@@ -38,10 +38,10 @@ class RowSource(Protocol):
     """
 
     def __claim_check_sources__(self) -> Iterator[_Row]:
-        """Yield a tuple for each valid row: the row, its raw cells, its line number, and its readings.
+        """Yield a tuple for each valid row: the row, its raw cells, its line number, and its resolutions.
 
-        The readings are a string that records how ambiguous cells were parsed, such as whether ``01/02/2026`` was taken
-        to be in January or February.
+        The resolutions are a string that records how ambiguous cells were parsed, such as whether ``01/02/2026`` was
+        taken to be in January or February.
         """
 
     def __claim_check_rebuild__(self, sources: list[str], lines: list[int]) -> list[Any]:
@@ -59,14 +59,14 @@ class RowSource(Protocol):
 class Batch:
     """A run of consecutive items in a load.
 
-    If the items are rows from ``message.rows()``, then ``sources``, ``lines``, and ``row_readings`` have one entry for
-    each item. Otherwise, those lists are empty. They are separate lists because a tuple for each item would slow down
-    garbage collection.
+    If the items are rows from ``message.rows()``, then ``sources``, ``lines``, and ``row_resolutions`` have one entry
+    for each item. Otherwise, those lists are empty. They are separate lists because a tuple for each item would slow
+    down garbage collection.
 
     Attributes:
         sources: Each row's raw cells.
         lines: Each row's line number.
-        row_readings: How each row's ambiguous cells, such as the date ``01/02/2026``, were parsed.
+        row_resolutions: How each row's ambiguous cells, such as the date ``01/02/2026``, were parsed.
         encoded: The items, serialized for hashing. A resumed load uses the hash to check that its items haven't
             changed. The bytes for an item don't depend on where batches are split.
         seconds: How long it took to read the items.
@@ -75,7 +75,7 @@ class Batch:
     items: list[Any] = field(default_factory=list)
     sources: list[str] = field(default_factory=list)
     lines: list[int] = field(default_factory=list)
-    row_readings: list[str] = field(default_factory=list)
+    row_resolutions: list[str] = field(default_factory=list)
     encoded: bytes = b""
     seconds: float = 0.0
 
@@ -87,13 +87,13 @@ class Batch:
         return self.lines[0] if self.lines else None
 
     @property
-    def readings(self) -> bytes:
-        """The strings in ``row_readings``, joined and encoded for hashing.
+    def resolutions(self) -> bytes:
+        """The strings in ``row_resolutions``, joined and encoded for hashing.
 
         A resumed load uses the hash to check that an ambiguous cell, such as ``01/02/2026``, still parses to the same
         value.
         """
-        return "".join(self.row_readings).encode()
+        return "".join(self.row_resolutions).encode()
 
 
 def _copies_of(items: list[Any]) -> Callable[[], list[Any]]:
@@ -114,7 +114,7 @@ def _copy_of(item: object) -> object:
 
 def _rebuilt(rows: RowSource, batch: Batch) -> list[_Row]:
     items = rows.__claim_check_rebuild__(batch.sources, batch.lines)
-    return list(zip(items, batch.sources, batch.lines, batch.row_readings, strict=True))
+    return list(zip(items, batch.sources, batch.lines, batch.row_resolutions, strict=True))
 
 
 def _add_rows(rows: Iterator[_Row], batch: Batch) -> bytes:
@@ -122,11 +122,11 @@ def _add_rows(rows: Iterator[_Row], batch: Batch) -> bytes:
     entries = list(rows)
     if not entries:
         return b""
-    items, sources, lines, readings = zip(*entries, strict=True)
+    items, sources, lines, resolutions = zip(*entries, strict=True)
     batch.items += items
     batch.sources += sources
     batch.lines += lines
-    batch.row_readings += readings
+    batch.row_resolutions += resolutions
     return encode(list(sources)).text
 
 

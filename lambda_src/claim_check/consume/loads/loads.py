@@ -103,8 +103,8 @@ class _Digest(NamedTuple):
     Attributes:
         items: A hash of the committed items. For ``message.rows()``, the raw cells are hashed, so correcting the
             handler's row model doesn't change the hash.
-        readings: A hash of how ambiguous dates and numbers were parsed, such as whether ``01/02/2026`` was taken to be
-            in January or February.
+        resolutions: A hash of how ambiguous dates and numbers were parsed, such as whether ``01/02/2026`` was taken to
+            be in January or February.
         file: A hash of the payload that the last committed item came from.
         formats: A hash of the formats passed to ``message.rows()``. It's omitted if there were none.
         staged_only: Set if the load has written only outbox events so far. Such a load may skip duplicate events,
@@ -113,18 +113,18 @@ class _Digest(NamedTuple):
     """
 
     items: str
-    readings: str = ""
+    resolutions: str = ""
     file: str = ""
     formats: str = ""
     staged_only: StagedOnly | None = None
 
     @classmethod
     def parse(cls, stored: str) -> _Digest:
-        items, readings, file, formats = [*stored.split("."), "", "", ""][:4]
-        return cls(items, readings, file, *without_state(formats))
+        items, resolutions, file, formats = [*stored.split("."), "", "", ""][:4]
+        return cls(items, resolutions, file, *without_state(formats))
 
     def __str__(self) -> str:
-        parts = [self.items, self.readings, self.file, with_state(self.formats, self.staged_only)]
+        parts = [self.items, self.resolutions, self.file, with_state(self.formats, self.staged_only)]
         return ".".join(parts).removesuffix(".")
 
 
@@ -135,7 +135,7 @@ class Loads:
         self._progress = progress
         self._handlers_transaction = transaction
         self._digest = hashlib.sha256()
-        self._readings = hashlib.sha256()
+        self._resolutions = hashlib.sha256()
         self._file = ""
         self._formats = ""
         self._loads = 0
@@ -233,7 +233,7 @@ class Loads:
         found = self._digest_after(Batch())
         if self._items > start.items or (is_last and (self._items, found.items) != (start.items, committed.items)):
             raise self._progress.other_items(_OTHER_ITEMS.format(start.items))
-        is_read_differently = is_last and found.readings != committed.readings
+        is_read_differently = is_last and found.resolutions != committed.resolutions
         if release := self._progress.row_rules.release:
             if is_other_file or is_read_differently:
                 raise self._progress.other_items(_OTHER_ITEMS.format(start.items))
@@ -272,7 +272,7 @@ class Loads:
 
     def _count(self, batch: Batch) -> None:
         self._digest.update(batch.encoded)
-        self._readings.update(batch.readings)
+        self._resolutions.update(batch.resolutions)
         self._items += len(batch)
 
     def _apply_next(self, source: ItemSource, apply: Callable[..., object], size: BatchSize) -> bool:
@@ -373,10 +373,10 @@ class Loads:
     def _digest_after(self, batch: Batch) -> _Digest:
         items = self._digest.copy()
         items.update(batch.encoded)
-        readings = self._readings.copy()
-        readings.update(batch.readings)
+        resolutions = self._resolutions.copy()
+        resolutions.update(batch.resolutions)
         return _Digest(
-            items.hexdigest()[:_DIGEST_LENGTH], readings.hexdigest()[:_SHORT_LENGTH], self._file, self._formats
+            items.hexdigest()[:_DIGEST_LENGTH], resolutions.hexdigest()[:_SHORT_LENGTH], self._file, self._formats
         )
 
     def _place(self, count: int, *, line: int | None = None) -> str:
