@@ -19,7 +19,7 @@ from claim_check_ops.local.commands import deploy_app
 from claim_check_ops.local.isolation import isolated_process
 from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.local.postgres import CONTEXT, local_database
-from claim_check_ops.signals import exit_on_sigterm
+from claim_check_ops.shell.signals import exit_on_sigterm
 from demo.deployment import DOCUMENTS_TABLE, SALES_TABLE, WALLET_TABLE, find_deployment
 from demo.documents import Documents
 from demo.drill import DrillRun

@@ -17,16 +17,16 @@ from claim_check.aws.inbox_table import inbox_row
 from claim_check.metrics import Metric
 from claim_check.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.documents import DOCUMENTS_TABLE, document_key
-from claim_check_ops import terminal
-from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.selection import Selection
-from claim_check_ops.terminal import format_duration
+from claim_check_ops.events.selection import Selection
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.aws import get_queue
+from claim_check_ops.shell.terminal import format_duration
 from demo.counting_proxy import CountingProxy, Read, peak
 from demo.deployment import Deployment, variables_of
 from demo.drill_mix import EXPECTED, TENANT, Filler, Kind, Mix, Put

@@ -5,7 +5,7 @@ from html import escape
 from importlib.resources import files
 from typing import Final
 
-from claim_check_ops.terminal import NOTHING, format_duration, iso
+from claim_check_ops.shell.terminal import NOTHING, format_duration, iso
 from demo.scenario import Row, Scenario
 from demo.timeline import Segment
 

@@ -10,7 +10,7 @@ from typing import ClassVar
 from rich.console import Console
 from rich.table import Table
 
-from claim_check_ops import terminal
+from claim_check_ops.shell import terminal
 from demo.timeline import Segment
 from demo.waiting import wait_until
 

@@ -17,12 +17,12 @@ from typer.core import TyperGroup
 
 from claim_check.aws.session import shared
 from claim_check.errors import InvalidSetting
-from claim_check_ops import terminal
-from claim_check_ops.aws import new_session
-from claim_check_ops.debug import print_requests
-from claim_check_ops.process import owns_process
-from claim_check_ops.profiles import chosen_account, exported_profile
-from claim_check_ops.running_command import RunningCommand, running
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.aws import new_session
+from claim_check_ops.shell.debug import print_requests
+from claim_check_ops.shell.process import owns_process
+from claim_check_ops.shell.profiles import chosen_account, exported_profile
+from claim_check_ops.shell.running_command import RunningCommand, running
 
 _WITH_VALUE: Final = ("--profile", "--region")
 _FLAGS: Final = ("--local", "--debug", *_WITH_VALUE)

@@ -6,8 +6,8 @@ from typing import Annotated, Final
 
 import typer
 
-from claim_check_ops import terminal
-from claim_check_ops.wheel import NotInstalled, source_files, write_wheel
+from claim_check_ops.init_wheel import NotInstalled, source_files, write_wheel
+from claim_check_ops.shell import terminal
 
 PROJECT: Final = Path(__file__).with_name("project")
 

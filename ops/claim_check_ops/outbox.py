@@ -20,12 +20,12 @@ from claim_check.outbox.failed import Decided, FailedRows
 from claim_check.outbox.rows import OutboxRow, unknown_state_of
 from claim_check.outbox.sweep import Sweep
 from claim_check.settings import RelaySettings
-from claim_check_ops import terminal
-from claim_check_ops.deployments import relay_settings
-from claim_check_ops.inventory import current_inventory
-from claim_check_ops.process import health
-from claim_check_ops.signals import stopped_by_signals
-from claim_check_ops.terminal import WRONG_USE, AsJson, counted, exit_codes, format_duration
+from claim_check_ops.discovery.deployments import relay_settings
+from claim_check_ops.discovery.inventory import current_inventory
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.process import health
+from claim_check_ops.shell.signals import stopped_by_signals
+from claim_check_ops.shell.terminal import WRONG_USE, AsJson, counted, exit_codes, format_duration
 
 _DONE: Final[frozenset[Decided]] = frozenset({"retried", "hurried", "discarded"})
 

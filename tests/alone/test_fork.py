@@ -11,7 +11,7 @@ import tomllib
 import pytest
 
 from claim_check_cdk.packaging.uv import find_uv
-from claim_check_ops.aws import event_source_mappings, listed
+from claim_check_ops.shell.aws import event_source_mappings, listed
 from demo.waiting import wait_until
 from tests.support.cloudformation import deploy_assembly
 from tests.support.pages import EXAMPLES, ROOT

@@ -8,7 +8,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from claim_check_ops.signals import uninterrupted
+from claim_check_ops.shell.signals import uninterrupted
 from tests.aws import removal, report
 from tests.aws.account import Rejected, confirmed_account, require_bootstrap, require_lasting_credentials
 from tests.aws.checks import PHASES

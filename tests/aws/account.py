@@ -9,8 +9,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
 from claim_check.aws.session import shared
-from claim_check_ops.aws import client, explained
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
+from claim_check_ops.shell.aws import client, explained
 
 _QUALIFIER = "hnb659fds"  # the default of `cdk bootstrap`
 _AWS_HOST = re.compile(r".*\.(amazonaws\.(com|com\.cn|eu)|api\.aws|api\.amazonwebservices\.com\.cn)")

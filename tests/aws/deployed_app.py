@@ -20,8 +20,8 @@ from claim_check.aws.session import shared
 from claim_check.aws.wiring import inbox_table
 from claim_check.errors import Unavailable
 from claim_check.settings import ConsumerSettings
-from claim_check_ops import inventory
-from claim_check_ops.aws import client, listed
+from claim_check_ops.discovery import inventory
+from claim_check_ops.shell.aws import client, listed
 from claim_check_ops.verify import record_of
 from demo.waiting import wait_until
 from tests.aws.account import Account

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 from botocore.exceptions import ClientError
 
-from claim_check_ops.aws import client, listed
 from claim_check_ops.local.batch_calls import allow_batch_calls
+from claim_check_ops.shell.aws import client, listed
 from tests.aws.clients import persistent_client
 from tests.aws.output import say
 

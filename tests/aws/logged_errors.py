@@ -3,7 +3,7 @@
 import json
 from collections import Counter
 
-from claim_check_ops.aws import client, listed
+from claim_check_ops.shell.aws import client, listed
 from tests.aws.deployment import stack_resources
 
 _PATTERN = '{ $.errorCode = "*" || $.errorType = "*" }'

@@ -6,7 +6,7 @@ from contextlib import suppress
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check_ops.aws import listed
+from claim_check_ops.shell.aws import listed
 from demo.waiting import wait_until
 from tests.aws.account import Rejected
 from tests.aws.clients import persistent_client

@@ -5,9 +5,9 @@ from contextlib import contextmanager, suppress
 
 import urllib3
 
-from claim_check_ops.aws import event_source_mappings
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
 from claim_check_ops.local.waiting import wait_until
+from claim_check_ops.shell.aws import event_source_mappings
 from tests.changes.app import FIRST, MAX_ATTEMPTS, folder_of
 from tests.support.deployed import run_command
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from claim_check import Event, EventStates, Producer
-from claim_check_ops.aws import event_source_mappings
 from claim_check_ops.local import EmbeddedAws
+from claim_check_ops.shell.aws import event_source_mappings
 from tests.support.cloudformation import deploy_assembly
 from tests.support.examples import load
 from tests.support.pages import EXAMPLES, ROOT, synthesize

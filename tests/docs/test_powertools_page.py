@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from claim_check_cdk.packaging.bundling import bundle
-from claim_check_ops.aws import event_source_mappings, get_queue
+from claim_check_ops.shell.aws import event_source_mappings, get_queue
 from tests.support.cloudformation import deploy_assembly
 from tests.support.pages import DOCS, EXAMPLES, run_app
 from tests.support.settling import settle

@@ -25,7 +25,7 @@ from claim_check.aws.postgres import database
 from claim_check.limits import KIB, MIB
 from claim_check.messages.envelope import decode
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.aws import get_queue
+from claim_check_ops.shell.aws import get_queue
 from demo.waiting import wait_until
 from tests.faults import pipeline_process
 from tests.support.chaos import PATIENCE_SECONDS, DatabaseFaults, Processes, UnreliableNetwork, start_process

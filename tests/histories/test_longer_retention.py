@@ -7,7 +7,7 @@ from claim_check.aws import wiring
 from claim_check.errors import CommitFailed
 from claim_check.metrics import Metric
 from claim_check_cdk import FifoOptions
-from claim_check_ops import terminal
+from claim_check_ops.shell import terminal
 from tests.support.simulation.clock import DAY
 from tests.support.simulation.shop import TENANT, csv_file, monitored, pipeline
 

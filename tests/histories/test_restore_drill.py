@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 
 from claim_check.aws import postgres
 from claim_check.tables import TTL
-from claim_check_ops.terminal import iso
+from claim_check_ops.shell.terminal import iso
 from tests.support.runbook import steps
 from tests.support.simulation.shop import csv_file
 from tests.support.simulation.warehouse import CONSUMERS, Warehouse

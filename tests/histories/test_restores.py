@@ -12,7 +12,7 @@ from botocore.exceptions import ClientError
 
 from claim_check.aws.wiring import inbox_table
 from claim_check_cdk import FifoOptions
-from claim_check_ops import terminal
+from claim_check_ops.shell import terminal
 from tests.support.runbook import commands, steps
 from tests.support.simulation.backups import Backup
 from tests.support.simulation.shop import CONSUMER, Broken, csv_file, inline, pipeline

@@ -12,8 +12,8 @@ import pytest
 from botocore.awsrequest import AWSResponse
 
 from claim_check.aws.session import SDK_ATTEMPTS, shared
-from claim_check_ops.aws import listed
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
+from claim_check_ops.shell.aws import listed
 from tests.aws import __main__ as command
 from tests.aws.deployment import find_stack
 from tests.aws.names import DESCRIPTION, new_run_name

@@ -37,7 +37,7 @@ from claim_check_cdk import (
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.batch_calls import with_batch_calls
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
-from claim_check_ops.terminal import iso
+from claim_check_ops.shell.terminal import iso
 from demo.deployment import is_empty
 from demo.waiting import wait_until
 from tests.incidents.conftest import CODE

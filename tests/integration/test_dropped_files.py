@@ -10,8 +10,8 @@ import pytest
 from aws_cdk import aws_s3 as s3
 
 from claim_check.testing import run_exported
-from claim_check_ops.aws import get_queue
 from claim_check_ops.local import EmbeddedAws
+from claim_check_ops.shell.aws import get_queue
 from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
 from tests.support.pages import EXAMPLES, run_app

@@ -33,8 +33,8 @@ from claim_check.object_keys import id_hash
 from claim_check.outbox.rows import OutboxRow
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
+from claim_check_ops.discovery.inventory import Deployment, Inventory
 from claim_check_ops.dlq.redrive import Redrive
-from claim_check_ops.inventory import Deployment, Inventory
 from claim_check_ops.ui.server import serve
 from demo.waiting import wait_until
 from tests.support.deployed import run_command

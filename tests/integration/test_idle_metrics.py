@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from claim_check_ops.aws import listed
 from claim_check_ops.local import EmbeddedAws
+from claim_check_ops.shell.aws import listed
 from demo.waiting import wait_until
 from docs import generate_costs
 from tests.support.deployed import deploy

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from claim_check.settings import PRODUCER_OUTPUT
-from claim_check_ops import start_check
-from claim_check_ops.aws import event_source_mappings
+from claim_check_ops.discovery import start_check
 from claim_check_ops.local.cdk_cli import default_output
 from claim_check_ops.local.edits import Edits
 from claim_check_ops.local.function_output import FunctionOutput, followed
+from claim_check_ops.shell.aws import event_source_mappings
 from demo.waiting import wait_until
 from tests.support.deployed import command_environment, deploy, run_command
 from tests.support.projects import synthesize_project

@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 from claim_check import Event, Producer
-from claim_check_ops.aws import listed
+from claim_check_ops.shell.aws import listed
 from demo.waiting import wait_until
 from tests.support.deployed import MAX_ATTEMPTS, deploy, run_command
 from tests.support.projects import SHARED_BUILDS, synthesize_project

@@ -8,7 +8,7 @@ from aws_cdk import aws_s3 as s3
 
 from claim_check.messages.envelope import Claim, Inline, decode
 from claim_check_cdk import ClaimCheckPipeline, WebhookDelivery
-from claim_check_ops.aws import event_source_mappings
+from claim_check_ops.shell.aws import event_source_mappings
 from tests.incidents.conftest import CODE
 from tests.support.deployed import deploy, run_command
 

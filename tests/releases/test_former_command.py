@@ -13,10 +13,11 @@ import typer.cli
 from typer.testing import CliRunner
 
 from claim_check.testing.clock import START
-from claim_check_ops import deployments, reconcile
+from claim_check_ops import reconcile
 from claim_check_ops.cli import app
+from claim_check_ops.discovery import deployments
+from claim_check_ops.discovery.inventory import Inventory
 from claim_check_ops.dlq.queue import DeadLetterQueue
-from claim_check_ops.inventory import Inventory
 from claim_check_ops.local import EmbeddedAws, wait_until
 from tests.support import dlq_command, status_world
 from tests.support.dlq_world import DlqWorld
@@ -65,7 +66,7 @@ def test_help_and_reference_omit_deprecated_commands_and_options():
 )
 def test_a_removed_option_fails_immediately_and_names_its_replacement(line, replacement, monkeypatch):
     monkeypatch.setattr(reconcile, "reconciler_settings", pytest.fail)
-    monkeypatch.setattr("claim_check_ops.aws.client", pytest.fail)
+    monkeypatch.setattr("claim_check_ops.shell.aws.client", pytest.fail)
     assert replacement in run(line, code=2).stderr
 
 

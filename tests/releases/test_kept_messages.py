@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from benchmarks.orders import order_event
 from claim_check import PermanentError
 from claim_check_ops.cli import app
-from claim_check_ops.terminal import iso
+from claim_check_ops.shell.terminal import iso
 from tests.releases.released_code import CONSUME
 from tests.support.stored_data import TENANT, Pipeline
 

@@ -12,9 +12,9 @@ from unittest.mock import patch
 from typer.testing import CliRunner
 
 from claim_check.aws.session import Clients, shared
-from claim_check_ops.aws import event_source_mappings, listed
 from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
+from claim_check_ops.shell.aws import event_source_mappings, listed
 from tests.support.cloudformation import DeployedStack, deploy_assembly
 
 MAX_ATTEMPTS: Final = "CLAIM_CHECK_MAX_ATTEMPTS"

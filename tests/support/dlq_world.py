@@ -24,7 +24,7 @@ from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
-from claim_check_ops.selection import Selection
+from claim_check_ops.events.selection import Selection
 from tests.support.fakes.archive import FakeArchive
 from tests.support.fakes.aws_clients import QueueTags
 from tests.support.fakes.inbox_reader import FakeInboxReader

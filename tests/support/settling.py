@@ -6,9 +6,9 @@ one of them says nothing about the next. But a message is deleted last, so an em
 
 import json
 
-from claim_check_ops.aws import event_source_mappings
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
+from claim_check_ops.shell.aws import event_source_mappings
 from demo.waiting import wait_until
 
 

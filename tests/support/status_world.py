@@ -15,8 +15,8 @@ from claim_check.aws import wiring
 from claim_check.consume.inbox import InboxRow
 from claim_check.tables import InboxState
 from claim_check.testing.clock import START
-from claim_check_ops import aws
 from claim_check_ops.cli import app
+from claim_check_ops.shell import aws
 from claim_check_ops.status.collect import Region
 from claim_check_ops.status.facts import EventSourceMapping
 from tests.support.fakes.aws_clients import FakeCloudWatch, FakeLambda, FakeSqs, FakeSts

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from claim_check_ops import terminal
+from claim_check_ops.shell import terminal
 
 Document: TypeAlias = dict[str, Any]
 

@@ -11,16 +11,16 @@ import typer
 
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import Claim
-from claim_check_ops import terminal
 from claim_check_ops._compat.call import Document, notify
 from claim_check_ops._compat.variables import notify_of_former_names
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.options import Archive, ArchiveBucket, Count, DlqUrl, Everything, Ids, Older, Reasons, Since
 from claim_check_ops.dlq.queue import DeadLetterQueue, find_dlq
 from claim_check_ops.events.dead_letters import DeadLetteredMessage, PayloadCheck
-from claim_check_ops.options import Consumer, Function, Tenants, Types
-from claim_check_ops.selection import Selection
-from claim_check_ops.signals import exit_on_sigterm
+from claim_check_ops.events.selection import Selection
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.options import Consumer, Function, Tenants, Types
+from claim_check_ops.shell.signals import exit_on_sigterm
 
 app = typer.Typer()
 

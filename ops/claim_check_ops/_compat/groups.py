@@ -13,10 +13,10 @@ from typing import Annotated, Any, Final, Literal, get_args, get_origin, get_typ
 import typer
 from typer.core import TyperGroup
 
-from claim_check_ops import terminal
 from claim_check_ops._compat import options
 from claim_check_ops._compat.call import Call, notify
 from claim_check_ops._compat.meanings import VARIABLE, former_meanings, keeps_completed
+from claim_check_ops.shell import terminal
 
 _MODULES: Final = {"dlq": "claim_check_ops._compat.dlq", "local": "claim_check_ops._compat.local"}
 """The module that defines each group's deprecated commands."""

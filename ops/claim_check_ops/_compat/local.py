@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
-from claim_check_ops import terminal
 from claim_check_ops._compat.call import notify
-from claim_check_ops.signals import exit_on_sigterm
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.signals import exit_on_sigterm
 
 app = typer.Typer()
 

@@ -11,8 +11,16 @@ from claim_check._former import FormerModuleFinder, moved_module
 _PACKAGE: Final = "claim_check_ops"
 
 MOVED_MODULES: Final = {
+    "account_label": "shell.account_label",
+    "aws": "shell.aws",
+    "debug": "shell.debug",
+    "deployments": "discovery.deployments",
     "dlq.messages": "events.dead_letters",
     "dlq.origin": "events.origin",
+    "error_texts": "shell.error_texts",
+    "file_routes": "discovery.file_routes",
+    "former_retention": "discovery.former_retention",
+    "help_text": "shell.help_text",
     "inbox.copies": "dlq.inbox_copies",
     "inbox.former": "inbox.restore.former",
     "inbox.loads": "events.loads",
@@ -27,8 +35,21 @@ MOVED_MODULES: Final = {
     "inbox.scans": "inbox.restore.scans",
     "inbox.unstaged": "inbox.restore.unstaged",
     "inbox.views": "events.row_views",
+    "inventory": "discovery.inventory",
     "local.bucket_events": "local.inside.event_versions",
     "local.stack_resources": "local.inside",
+    "options": "shell.options",
+    "process": "shell.process",
+    "producer_lookup": "discovery.producer_lookup",
+    "profiles": "shell.profiles",
+    "reconciler_lookup": "discovery.reconciler_lookup",
+    "running_command": "shell.running_command",
+    "selection": "events.selection",
+    "signals": "shell.signals",
+    "start_check": "discovery.start_check",
+    "suggestions": "shell.suggestions",
+    "terminal": "shell.terminal",
+    "wheel": "init_wheel",
 }
 
 

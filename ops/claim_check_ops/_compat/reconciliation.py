@@ -11,11 +11,11 @@ from claim_check.errors import ClaimCheckError
 from claim_check.reconciliation.payloads import CLASSES
 from claim_check.reconciliation.progress import Progress
 from claim_check.tables import FORMER_LEDGER_ATTRIBUTES, ledger_checkpoint_key
-from claim_check_ops import aws
 from claim_check_ops._compat.call import Call, Document
-from claim_check_ops.deployments import ingest_settings
-from claim_check_ops.inventory import current_inventory
+from claim_check_ops.discovery.deployments import ingest_settings
+from claim_check_ops.discovery.inventory import current_inventory
 from claim_check_ops.reconcile import CheckpointFile
+from claim_check_ops.shell import aws
 
 _OF_DELETION: Final = ("removed", "held", "spared", "unlooked", "looks", "rechecks")
 """The counters from 0.1's deletion of unpublished payloads. That feature was removed, so they're always 0."""

@@ -17,9 +17,9 @@ from claim_check.aws import wiring
 from claim_check.consume.inbox.rows import UNFINISHED, is_overdue, is_stuck
 from claim_check.messages.delivery import queue_name
 from claim_check.settings import ConsumerSettings
-from claim_check_ops import aws, terminal
-from claim_check_ops.deployments import deployed
-from claim_check_ops.inventory import DeployedFunction, current_inventory
+from claim_check_ops.discovery.deployments import deployed
+from claim_check_ops.discovery.inventory import DeployedFunction, current_inventory
+from claim_check_ops.shell import aws, terminal
 from claim_check_ops.status.checks import POLLING
 from claim_check_ops.status.collect import read_mappings
 from claim_check_ops.status.facts import MAX_ROWS

@@ -26,9 +26,9 @@ from claim_check.messages.envelope import ComparedClaim, Envelope, PinnedClaim, 
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.sending import send_all
 from claim_check.retry import Retry
-from claim_check_ops import terminal
 from claim_check_ops.catch_up.location_rows import LocationRows
-from claim_check_ops.former_retention import SHORTEST_PLAN_SECONDS
+from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS
+from claim_check_ops.shell import terminal
 
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from claim_check_ops.dlq.queue import DeadLetterQueue, Source
     from claim_check_ops.dlq.report import Moved, Report
     from claim_check_ops.events.dead_letters import DeadLetteredMessage
-    from claim_check_ops.selection import Selection
+    from claim_check_ops.events.selection import Selection
 
 
 class Accounts:

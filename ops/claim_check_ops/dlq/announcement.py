@@ -12,7 +12,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
 from claim_check_ops.dlq.redrive import Stopped
-from claim_check_ops.terminal import counted, echo, operator
+from claim_check_ops.shell.terminal import counted, echo, operator
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient

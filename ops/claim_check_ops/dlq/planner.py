@@ -13,12 +13,12 @@ from claim_check.errors import ErrorCode, InvalidSetting, ReadRefused, Stale
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
-from claim_check_ops.aws import Queue, find_queue, location
+from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.dlq import uploads
 from claim_check_ops.events.lookup import is_given_up
 from claim_check_ops.events.republishing import NEW_IDENTITY
-from claim_check_ops.former_retention import former_retention
-from claim_check_ops.suggestions import suggest
+from claim_check_ops.shell.aws import Queue, find_queue, location
+from claim_check_ops.shell.suggestions import suggest
 
 if TYPE_CHECKING:
     from claim_check_ops.dlq.queue import DeadLetterQueue

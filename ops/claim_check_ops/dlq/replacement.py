@@ -33,12 +33,12 @@ from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.preparation import SMALL_BYTES
 from claim_check.publish.sending import send_all
 from claim_check.retry import Retry
-from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq import replacement_checks as checks
 from claim_check_ops.dlq.replacement_message import content_type_for, dropped_original, outgoing, with_envelope
 from claim_check_ops.dlq.replacement_warnings import warnings_for
 from claim_check_ops.events.attempts import Baseline, has_failed_since
 from claim_check_ops.events.dead_letters import redacted
+from claim_check_ops.shell.aws import get_queue
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery, OutgoingMessage
     from claim_check.messages.envelope import Envelope
     from claim_check.settings import ConsumerSettings
-    from claim_check_ops.aws import Queue
+    from claim_check_ops.shell.aws import Queue
 
 _OF_POINTERS: Final = FOREIGN_ATTRIBUTES | {ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER}
 """Message attributes to drop, because they would make a consumer parse the new body in another producer's format."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check_ops import aws
+from claim_check_ops.shell import aws
 
 if TYPE_CHECKING:
     from claim_check.messages.envelope import Claim, UnverifiedClaim

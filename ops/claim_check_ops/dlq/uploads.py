@@ -11,7 +11,7 @@ from claim_check.foreign.file_rows import KnownFile, read_files
 from claim_check.foreign.repeated_uploads import ABANDONED, NOT_CURRENT, why_not_replaced
 from claim_check.messages.envelope import PinnedClaim
 from claim_check_ops.dlq.replacement_message import dropped_original
-from claim_check_ops.suggestions import suggest
+from claim_check_ops.shell.suggestions import suggest
 
 if TYPE_CHECKING:
     from claim_check.settings import ConsumerSettings, OncePer

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from importlib.metadata import version
 from typing import Final
 
-from claim_check_ops import terminal
+from claim_check_ops.shell import terminal
 
 _NOT_REACHED: Final = (
     "messages in flight or in queues",

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.terminal import counted
+from claim_check_ops.shell.terminal import counted
 
 
 def senders_locations(consumers: Iterable[ConsumerSettings], tenant_id: str) -> list[str]:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from claim_check.consume.inbox.rows import is_overdue, is_paused, last_reason
 from claim_check.retry import DEFAULT_BACKOFF
-from claim_check_ops.suggestions import suggest
-from claim_check_ops.terminal import iso
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.terminal import iso
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow

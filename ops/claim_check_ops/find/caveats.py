@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from claim_check_ops.events.selection import Selection
 from claim_check_ops.find.names import is_named
 from claim_check_ops.find.results import NOT_RECEIVED
-from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
     from claim_check_ops.find.results import FoundEvent, Gap

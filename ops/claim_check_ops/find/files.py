@@ -12,7 +12,7 @@ from claim_check.runtime import Runtime
 from claim_check_ops.catch_up.missed_files import CatchUp, File
 from claim_check_ops.find.names import is_named
 from claim_check_ops.find.results import CHANGED, IGNORED, NOT_RECEIVED, OVERWRITTEN, TOO_OLD, FoundEvent, Gap
-from claim_check_ops.terminal import iso
+from claim_check_ops.shell.terminal import iso
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError
-from claim_check_ops.aws import explained
 from claim_check_ops.find.results import FoundEvent, Gap
-from claim_check_ops.terminal import counted, format_duration, iso
+from claim_check_ops.shell.aws import explained
+from claim_check_ops.shell.terminal import counted, format_duration, iso
 
 if TYPE_CHECKING:
     from claim_check_ops.dlq.queue import Sample
-    from claim_check_ops.selection import Selection
+    from claim_check_ops.events.selection import Selection
 
 _Row = TypeVar("_Row")
 

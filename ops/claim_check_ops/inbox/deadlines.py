@@ -14,7 +14,7 @@ from claim_check.limits import KIB
 from claim_check_ops.dlq.inbox_copies import has_message, kept_delivery, may_predate_copies, why_no_copy
 from claim_check_ops.events.republishing import how_to_republish
 from claim_check_ops.inbox.rerun import KeptMessages, RerunPlanner
-from claim_check_ops.terminal import iso
+from claim_check_ops.shell.terminal import iso
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow

@@ -10,8 +10,8 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from claim_check_ops.aws import listed
 from claim_check_ops.local.embedded_aws import EmbeddedAws
+from claim_check_ops.shell.aws import listed
 
 BATCH_CALLS: Final = {
     "sqs:SendMessage": "sqs:SendMessageBatch",

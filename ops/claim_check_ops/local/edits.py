@@ -15,9 +15,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from claim_check_ops.aws import listed
 from claim_check_ops.local.function_sources import function_sources
 from claim_check_ops.local.inside.saved_code import SOURCES, Stamp, saved_files, stamps
+from claim_check_ops.shell.aws import listed
 
 if TYPE_CHECKING:
     from claim_check_ops.local.embedded_aws import EmbeddedAws

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.consume.tracebacks import folded_traceback
-from claim_check_ops.aws import event_source_mappings
 from claim_check_ops.local.inside.handler_logging import OWN_LOCATION
+from claim_check_ops.shell.aws import event_source_mappings
 
 if TYPE_CHECKING:
     from claim_check_ops.local.edits import Edits

@@ -17,9 +17,9 @@ from claim_check.aws.session import shared
 from claim_check.errors import ClaimCheckError
 from claim_check.messages.delivery import queue_name
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
-from claim_check_ops.aws import event_source_mappings, find_queue, listed
 from claim_check_ops.local.embedded_aws import EmbeddedAws, metric_documents
 from claim_check_ops.local.inside.queue_calls import ATTRIBUTE as CALL_COUNTS
+from claim_check_ops.shell.aws import event_source_mappings, find_queue, listed
 
 _EVERY_SECONDS: Final = 5
 _DELETED: Final = {Metric.NEW: 1, Metric.REDRIVEN: 1, Metric.RETRIED: -1, Metric.DEFERRED: -1}

@@ -12,9 +12,7 @@ from claim_check.limits import DEFAULT_MEMORY_MIB
 
 # --- AWS ------------------------------------------------------------------------------------------------------------
 
-AWS: Final[dict[str, Any]] = json.loads(
-    (Path(__file__).parents[1] / "prices_and_quotas.json").read_text(encoding="utf-8")
-)
+AWS: Final[dict[str, Any]] = json.loads(Path(__file__).with_name("prices_and_quotas.json").read_text(encoding="utf-8"))
 
 MONTH_SECONDS: Final = 730 * 3600
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox.rows import last_reason
 from claim_check.errors import ErrorCode
-from claim_check_ops.error_texts import common_text
 from claim_check_ops.events.dead_letters import redacted
+from claim_check_ops.shell.error_texts import common_text
 from claim_check_ops.status.model import Cause
 
 if TYPE_CHECKING:

@@ -12,9 +12,9 @@ if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
     from claim_check.settings import ConsumerSettings, IngestSettings
-    from claim_check_ops.aws import Queue
+    from claim_check_ops.discovery.file_routes import RouteFault
     from claim_check_ops.dlq.announcement import Running
-    from claim_check_ops.file_routes import RouteFault
+    from claim_check_ops.shell.aws import Queue
 
 MAX_ROWS: Final = 1000
 """The maximum number of rows to read from a table for each state. It's enough to spot problems, and is fast."""

@@ -10,7 +10,7 @@ from typing import Final, ParamSpec, Self, TypeVar
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError
-from claim_check_ops.aws import without_credentials
+from claim_check_ops.shell.aws import without_credentials
 from claim_check_ops.status.facts import FailedRead
 
 _Arguments = ParamSpec("_Arguments")

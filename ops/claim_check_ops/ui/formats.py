@@ -10,9 +10,9 @@ from typing import Final
 from markupsafe import Markup, escape
 from rich.filesize import decimal
 
-from claim_check_ops import terminal
-from claim_check_ops.error_texts import without_fix
-from claim_check_ops.terminal import counted
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.error_texts import without_fix
+from claim_check_ops.shell.terminal import counted
 
 _UNITS: Final = ((86_400, "day"), (3600, "hour"), (60, "minute"))
 _CLOCKS_DIFFER_SECONDS: Final = 5

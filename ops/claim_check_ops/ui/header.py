@@ -6,8 +6,8 @@ from contextlib import contextmanager, suppress
 
 from botocore.exceptions import BotoCoreError
 
-from claim_check_ops.account_label import account_label
-from claim_check_ops.inventory import DeployedFunction, current_inventory
+from claim_check_ops.discovery.inventory import DeployedFunction, current_inventory
+from claim_check_ops.shell.account_label import account_label
 from claim_check_ops.ui.addresses import function_name
 
 

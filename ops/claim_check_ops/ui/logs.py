@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check_ops import aws
-from claim_check_ops.terminal import iso
+from claim_check_ops.shell import aws
+from claim_check_ops.shell.terminal import iso
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
-    from claim_check_ops.inventory import DeployedFunction
+    from claim_check_ops.discovery.inventory import DeployedFunction
 
 _PAGES: Final = 10
 _MARGIN_SECONDS: Final = 60

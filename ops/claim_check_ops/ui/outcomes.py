@@ -9,7 +9,7 @@ from flask import render_template
 from werkzeug.exceptions import NotFound
 
 from claim_check.errors import InvalidSetting
-from claim_check_ops.aws import explained
+from claim_check_ops.shell.aws import explained
 
 
 def result_page(heading: str, text: str, *, succeeded: bool = True) -> str:

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final
 from flask import redirect, render_template, request, url_for
 
 from claim_check.errors import InvalidSetting
-from claim_check_ops.deployments import COMPONENT_KINDS, deployed
+from claim_check_ops.discovery.deployments import COMPONENT_KINDS, deployed
+from claim_check_ops.discovery.inventory import current_inventory
 from claim_check_ops.find.command import partial_loads
 from claim_check_ops.find.search import search
-from claim_check_ops.inventory import current_inventory
-from claim_check_ops.options import age_or_time
+from claim_check_ops.shell.options import age_or_time
 from claim_check_ops.ui.addresses import optional
 from claim_check_ops.ui.paging import Page
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.deployments import consumer_function, selector
-from claim_check_ops.inventory import current_inventory
-from claim_check_ops.suggestions import suggest
+from claim_check_ops.discovery.deployments import consumer_function, selector
+from claim_check_ops.discovery.inventory import current_inventory
+from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.ui.addresses import function_name
 
 

@@ -13,7 +13,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.session import shared
 from claim_check.errors import ClaimCheckError
-from claim_check_ops.start_check import CannotStart
+from claim_check_ops.discovery.start_check import CannotStart
 
 ERRORS: Final = (ClaimCheckError, ClientError, BotoCoreError)
 _POLL_SECONDS: Final = 0.2

@@ -9,10 +9,10 @@ from collections.abc import Iterator, Sequence
 
 from claim_check.aws.session import shared
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.aws import get_queue
-from claim_check_ops.file_routes import RouteFault, route_faults
-from claim_check_ops.inventory import DeployedFunction
-from claim_check_ops.suggestions import suggest
+from claim_check_ops.discovery.file_routes import RouteFault, route_faults
+from claim_check_ops.discovery.inventory import DeployedFunction
+from claim_check_ops.shell.aws import get_queue
+from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.verify.checks import ERRORS, Check, error_text, without_accounts
 
 

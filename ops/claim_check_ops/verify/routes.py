@@ -11,8 +11,8 @@ from claim_check.aws.failures import code_of
 from claim_check.errors import InvalidEvent
 from claim_check.messages.event import Event
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.deployments import deployed
-from claim_check_ops.inventory import DeployedFunction, current_inventory, unreadable, why_unreadable
+from claim_check_ops.discovery.deployments import deployed
+from claim_check_ops.discovery.inventory import DeployedFunction, current_inventory, unreadable, why_unreadable
 from claim_check_ops.verify.checks import NotTested
 from claim_check_ops.verify.consumers import ConsumerTest
 from claim_check_ops.verify.events import accepted_event, fields_matching

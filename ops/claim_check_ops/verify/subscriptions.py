@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from claim_check.messages.delivery import is_event_bus
 from claim_check.wire_format import EVENT_SOURCE
-from claim_check_ops import aws
-from claim_check_ops.inventory import DeploymentNotFound, current_inventory
+from claim_check_ops.discovery.inventory import DeploymentNotFound, current_inventory
+from claim_check_ops.shell import aws
 
 _SNS_SUBSCRIPTION: Final = "AWS::SNS::Subscription"
 _LOGICAL_IDS: Final = {

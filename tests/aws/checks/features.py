@@ -3,7 +3,7 @@
 from http import HTTPStatus
 
 from claim_check.limits import DEFAULT_INLINE_LIMIT_BYTES
-from claim_check_ops.aws import client
+from claim_check_ops.shell.aws import client
 from tests.aws.checks.uploads import CONTENT, granted_upload
 from tests.aws.deployed_app import sha256, unique
 from tests.aws.names import AWKWARD, DROPPED_PREFIX

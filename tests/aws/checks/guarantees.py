@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from claim_check.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES
 from claim_check.object_keys import PAYLOAD_PREFIX, tenant_prefix
-from claim_check_ops.aws import client, get_queue, listed
+from claim_check_ops.shell.aws import client, get_queue, listed
 from tests.aws.checks.claims import publish_false_claim
 from tests.aws.deployed_app import sha256, unique
 from tests.aws.runner import Undecided, expect, needs_aws

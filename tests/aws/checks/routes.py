@@ -6,7 +6,7 @@ The later checks send each event once, so they notice if one is lost.
 import json
 import time
 
-from claim_check_ops.aws import client
+from claim_check_ops.shell.aws import client
 from tests.aws.deployed_app import unique
 from tests.aws.names import DROPPED_PREFIX, OBSERVED_PREFIX, OBSERVED_SOURCE
 

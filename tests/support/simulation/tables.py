@@ -3,7 +3,7 @@
 from collections import defaultdict
 from itertools import count
 
-from claim_check_ops.aws import listed
+from claim_check_ops.shell.aws import listed
 
 _READS = {"BatchGetItem", "GetItem", "Query", "Scan"}
 _SCHEMA = ("AttributeDefinitions", "BillingMode", "GlobalSecondaryIndexes", "KeySchema")

@@ -22,8 +22,8 @@ from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import Sample
 from claim_check_ops.events.dead_letters import COMPLETED, UNTRACED, DeadLetteredMessage
-from claim_check_ops.selection import Selection
-from claim_check_ops.terminal import iso
+from claim_check_ops.events.selection import Selection
+from claim_check_ops.shell.terminal import iso
 from tests.support.dlq_world import DlqWorld
 from tests.support.harness import TTL_SECONDS
 

@@ -25,7 +25,7 @@ from claim_check.testing.clock import START
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.events.dead_letters import DeadLetteredMessage, MessageInspector, PayloadCheck
 from claim_check_ops.find import consumers
-from claim_check_ops.terminal import wrapped_command
+from claim_check_ops.shell.terminal import wrapped_command
 from claim_check_ops.ui import dead_letter_pages, formats, message_pages, outbox_pages, pages, receiver
 from claim_check_ops.ui.logs import LogLine
 from tests.support import status_world

@@ -22,8 +22,8 @@ from claim_check.object_keys import id_hash, object_key
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, OutboxSettings, WebhookSettings
 from claim_check.webhooks.endpoints import Endpoint
-from claim_check_ops.aws import get_queue
-from claim_check_ops.inventory import Inventory
+from claim_check_ops.discovery.inventory import Inventory
+from claim_check_ops.shell.aws import get_queue
 from tests.support.deployed import run_command
 from tests.support.effort import boundaries_of, sampled
 from tests.support.shared_pipelines import SharedPipelines, row_key

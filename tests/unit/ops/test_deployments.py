@@ -7,8 +7,7 @@ from collections.abc import Callable, Mapping
 import pytest
 
 from claim_check.settings import OutboxSettings
-from claim_check_ops import aws
-from claim_check_ops.deployments import (
+from claim_check_ops.discovery.deployments import (
     archive_bucket,
     consumer_settings,
     database_url,
@@ -16,8 +15,9 @@ from claim_check_ops.deployments import (
     ingest_settings,
     relay_settings,
 )
-from claim_check_ops.inventory import DeploymentNotFound, Inventory
-from claim_check_ops.producer_lookup import producer_settings
+from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
+from claim_check_ops.discovery.producer_lookup import producer_settings
+from claim_check_ops.shell import aws
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
 
 Deploy = Callable[..., None]

@@ -36,7 +36,7 @@ def test_a_command_looks_up_the_owner_that_its_options_name(command, monkeypatch
         asked.update(names)
         raise InvalidSetting("not deployed")
 
-    monkeypatch.setattr("claim_check_ops.deployments.dead_letter_source", look_up)
+    monkeypatch.setattr("claim_check_ops.discovery.deployments.dead_letter_source", look_up)
     for option in ("function", "consumer", "ingest"):
         command.run(*words.split(), f"--{option}=named", code=2)
         assert {name: value for name, value in asked.items() if value} == {option: "named"}

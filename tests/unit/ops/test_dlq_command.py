@@ -17,7 +17,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check_ops.dlq.announcement import Running, stop_all
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.role import ConsumerRole
-from claim_check_ops.terminal import iso, operator
+from claim_check_ops.shell.terminal import iso, operator
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader
@@ -286,7 +286,9 @@ def test_a_dry_run_checks_whether_the_consumers_role_can_read_the_payloads(
 ) -> None:
     command.world.dead(3)
     simulate = Mock(side_effect=[[{"EvaluationResults": [simulated]}] if simulated else DENIED])  # one call is enough
-    monkeypatch.setattr("claim_check_ops.aws.client", lambda _: Mock(get_paginator=lambda _: Mock(paginate=simulate)))
+    monkeypatch.setattr(
+        "claim_check_ops.shell.aws.client", lambda _: Mock(get_paginator=lambda _: Mock(paginate=simulate))
+    )
     monkeypatch.setattr("claim_check_ops.dlq.queue.ConsumerRole", lambda _: ConsumerRole("arn:aws:iam::0:role/r"))
     if not operator_may:
         monkeypatch.setattr(command.world.objects, "head", Mock(side_effect=AccessDenied("denied")))
@@ -385,7 +387,7 @@ def test_a_missing_payload_gets_a_replace_suggestion_and_no_retention_date(comma
 
 def test_a_redrive_shows_its_progress_without_a_terminal(command: Command, monkeypatch: pytest.MonkeyPatch) -> None:
     command.world.dead(3)
-    monkeypatch.setattr("claim_check_ops.terminal.time.monotonic", command.world.clock.now)
+    monkeypatch.setattr("claim_check_ops.shell.terminal.time.monotonic", command.world.clock.now)
     printed = command.run("redrive", "--go", "--canary-timeout", "30s", code=1)
     line = "Sent 1 of about 3 messages (waiting for the first message to finish)"
     assert 5 <= printed.count(line) <= 7, "one line every five seconds"

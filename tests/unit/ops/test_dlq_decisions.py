@@ -18,7 +18,7 @@ from claim_check_ops.dlq.order import out_of_order, with_waiting_groups
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import Sample
 from claim_check_ops.events.dead_letters import PayloadCheck
-from claim_check_ops.selection import Selection
+from claim_check_ops.events.selection import Selection
 from tests.support.dlq_world import ARN, DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld
 from tests.support.fakes.ingest import FakeBucket
 from tests.support.harness import TTL_SECONDS

@@ -12,7 +12,7 @@ from claim_check.messages.envelope import encode
 from claim_check_ops.dlq import views
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.selection import Selection
+from claim_check_ops.events.selection import Selection
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, keep_file, notification
 from tests.support.harness import Sent

@@ -18,7 +18,7 @@ from claim_check.settings import ForeignMessages
 from claim_check.sql import Connection
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.selection import Selection
+from claim_check_ops.events.selection import Selection
 from tests.support.arrivals import CONDITIONS, Arrivals
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import ARN, DAY, DlqWorld, broken

@@ -10,7 +10,7 @@ from claim_check.messages.envelope import BinaryInline, Inline, UnverifiedInline
 from claim_check_ops.dlq.bodies import without_body
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.selection import Selection
+from claim_check_ops.events.selection import Selection
 from tests.support.archive_world import REMAINING, ArchiveWorld
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld

@@ -7,12 +7,12 @@ import pytest
 
 from claim_check.settings import ForeignMessages
 from claim_check.testing.clock import START
+from claim_check_ops.discovery.former_retention import former_retention
+from claim_check_ops.discovery.inventory import NoDeployment
 from claim_check_ops.erase.erasure import Erasure
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.former_retention import former_retention
-from claim_check_ops.inventory import NoDeployment
-from claim_check_ops.selection import Selection
+from claim_check_ops.events.selection import Selection
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import ARN, DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.harness import TENANT, documents
@@ -96,6 +96,6 @@ def test_erase_reports_an_undecoded_message_of_its_consumer_once(world, mentione
 
 
 def test_erase_fails_in_an_account_without_consumers(monkeypatch):
-    monkeypatch.setattr("claim_check_ops.aws.location", lambda: "this account")
+    monkeypatch.setattr("claim_check_ops.shell.aws.location", lambda: "this account")
     with pytest.raises(NoDeployment, match="this account"):
         Erasure(ErasureReport(tenant_id=TENANT, dry_run=False), [], [], other_functions=None)

@@ -8,8 +8,8 @@ from botocore.stub import ANY, Stubber
 
 from claim_check.aws.session import Clients
 from claim_check.messages.envelope import Claim
-from claim_check_ops import aws
 from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.shell import aws
 
 ROLE = "arn:aws:iam::111122223333:role/consumer"
 CLAIM = Claim(bucket="bucket", key="payloads/key", content_type="text/plain", content_length=1, sha256="0" * 64)

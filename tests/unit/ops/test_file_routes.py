@@ -7,8 +7,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from claim_check.settings import DropLocation
-from claim_check_ops import aws
-from claim_check_ops.file_routes import route_faults
+from claim_check_ops.discovery.file_routes import route_faults
+from claim_check_ops.shell import aws
 
 QUEUE = "arn:aws:sqs:us-east-1:0:orders"
 TO_EVENTBRIDGE = {"EventBridgeConfiguration": {}}

@@ -5,11 +5,11 @@ import copy
 import pytest
 
 from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.events.selection import Selection
 from claim_check_ops.find.command import _summary
 from claim_check_ops.find.consumers import ConsumerSearch
 from claim_check_ops.find.reading import Reading
 from claim_check_ops.find.results import SearchResult
-from claim_check_ops.selection import Selection
 from tests.support.replacements import CORRECTED, ReplacementWorld, csv_file
 
 OBSOLETE = "an obsolete copy is in the DLQ"

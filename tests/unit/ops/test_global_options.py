@@ -235,7 +235,7 @@ def first_page_of_console(options, **variables):
             pages.append(http.request("GET", f"{address}search?id=1").data.decode())
         raise KeyboardInterrupt
 
-    with patch("claim_check_ops.terminal.echo", visit):
+    with patch("claim_check_ops.shell.terminal.echo", visit):
         assert run(f"ui --no-browser {options}", **variables).exit_code == 0
     return pages[0]
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from claim_check_ops import aws
-from claim_check_ops.deployments import deployed, ingest_settings
-from claim_check_ops.inventory import DeploymentNotFound, Inventory
+from claim_check_ops.discovery.deployments import deployed, ingest_settings
+from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
+from claim_check_ops.shell import aws
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
 
 

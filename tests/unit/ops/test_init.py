@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from claim_check_ops import wheel
+from claim_check_ops import init_wheel
 from claim_check_ops.cli import app
 from claim_check_ops.init import PROJECT
 from tests.support.projects import SHARED_BUILDS

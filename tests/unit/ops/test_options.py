@@ -14,14 +14,14 @@ from typer.testing import CliRunner
 
 from claim_check_ops._compat.options import SPELLINGS
 from claim_check_ops.cli import app
-from claim_check_ops.options import (
+from claim_check_ops.shell.options import (
     parse_bytes_per_second,
     parse_duration,
     parse_seconds,
     parse_size,
     parse_whole_seconds,
 )
-from claim_check_ops.terminal import format_duration
+from claim_check_ops.shell.terminal import format_duration
 
 
 @pytest.mark.parametrize(

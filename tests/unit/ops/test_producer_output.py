@@ -7,9 +7,9 @@ import pytest
 from botocore.exceptions import ClientError
 
 from claim_check.settings import WORKER_OUTPUT, ConsumerSettings, ProducerSettings
-from claim_check_ops import aws
-from claim_check_ops.inventory import Inventory
-from claim_check_ops.producer_lookup import producer_settings
+from claim_check_ops.discovery.inventory import Inventory
+from claim_check_ops.discovery.producer_lookup import producer_settings
+from claim_check_ops.shell import aws
 from tests.support.fakes.aws_clients import FakeLambda
 from tests.support.fakes.stacks import FakeStacks
 

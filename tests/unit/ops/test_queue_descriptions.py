@@ -10,7 +10,7 @@ import pytest
 from botocore.stub import Stubber
 
 from claim_check.errors import ReadRefused, Unavailable
-from claim_check_ops.aws import find_queue, get_queue
+from claim_check_ops.shell.aws import find_queue, get_queue
 
 URL = "https://sqs.us-east-1.amazonaws.com/000000000000/orders-dlq.fifo"
 ARN = "arn:aws:sqs:us-east-1:000000000000:orders-dlq.fifo"

@@ -14,9 +14,9 @@ from claim_check.messages.envelope import encode
 from claim_check.states.reader import EventStates
 from claim_check.tables import dead_letter_key
 from claim_check.testing.faults import Crash
+from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.erase.erasure import Erasure
 from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.inventory import DeployedFunction
 from claim_check_ops.status.checks import blocked_groups
 from tests.support import rejections
 from tests.support.blocking_pipeline import BlockingPipeline

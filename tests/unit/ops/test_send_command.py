@@ -14,8 +14,8 @@ from typer.testing import CliRunner
 from claim_check.errors import PublishError
 from claim_check.messages.envelope import decode
 from claim_check.settings import ProducerSettings
-from claim_check_ops import terminal
 from claim_check_ops.cli import app
+from claim_check_ops.shell import terminal
 from tests.support.send_world import FIFO, STANDARD, SenderOnFakes
 
 WHO = ["--tenant", "t-1", "--type", "DocumentUploaded"]

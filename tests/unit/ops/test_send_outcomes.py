@@ -16,7 +16,7 @@ from claim_check.retry import Backoff
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.states.settings import StateSettings
 from claim_check_ops.cli import app
-from claim_check_ops.inventory import DeployedFunction, Inventory
+from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from tests.support.harness import BUCKET, CONSUMER, Fakes
 
 WHO = ["--tenant", "t-1", "--type", "DocumentUploaded"]

@@ -7,7 +7,7 @@ from multiprocessing.pool import Pool
 
 import pytest
 
-from claim_check_ops.signals import terminable_pools
+from claim_check_ops.shell.signals import terminable_pools
 
 
 def test_a_contexts_own_process_is_asked_to_end_before_it_is_killed():

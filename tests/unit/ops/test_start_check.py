@@ -8,9 +8,9 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from claim_check_ops import start_check
-from claim_check_ops.inventory import DeployedFunction, DeploymentNotFound
-from claim_check_ops.start_check import CannotStart, StartCheck
+from claim_check_ops.discovery import start_check
+from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound
+from claim_check_ops.discovery.start_check import CannotStart, StartCheck
 
 DENIED = ("AccessDeniedException", 403)
 STARTED = {"batchItemFailures": []}

@@ -10,7 +10,7 @@ import pytest
 from benchmarks.large_archive import LargeArchive
 from claim_check.settings import DeadLetterSettings
 from claim_check.testing.clock import START
-from claim_check_ops import aws
+from claim_check_ops.shell import aws
 from tests.support.status_world import (
     DLQ,
     QUEUE,

@@ -10,7 +10,7 @@ from flask import Flask
 
 from claim_check.settings import WebhookSettings
 from claim_check.testing.clock import START
-from claim_check_ops import aws
+from claim_check_ops.shell import aws
 from claim_check_ops.status import collect
 from claim_check_ops.status import command as status_command
 from claim_check_ops.ui import pages

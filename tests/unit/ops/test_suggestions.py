@@ -10,9 +10,9 @@ from typer.main import get_command
 
 import claim_check_ops
 from claim_check_ops.cli import app
-from claim_check_ops.running_command import RunningCommand, running
+from claim_check_ops.shell.running_command import RunningCommand, running
+from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.status.next_steps import read_log
-from claim_check_ops.suggestions import suggest
 from tests.support.status_world import Command, row
 
 CLI = get_command(app)
@@ -33,8 +33,8 @@ NOT_SUGGESTIONS = {
     "erase/report.py: erase",
     "inbox/commands.py: status",
     "local/cloudformation.py: aws",
-    "suggestions.py: aws",
-    "suggestions.py: claim-check",
+    "shell/suggestions.py: aws",
+    "shell/suggestions.py: claim-check",
     "ui/redrive_pages.py: dlq redrive",
 }
 """Text that only resembles a suggestion, such as a remark on which command has an option."""

@@ -14,10 +14,10 @@ from rich.text import Text
 from typer.testing import CliRunner
 
 from claim_check.errors import InvalidSetting
-from claim_check_ops import terminal
 from claim_check_ops.cli import app
+from claim_check_ops.shell import terminal
 
-OPS = Path(terminal.__file__).parent
+OPS = Path(terminal.__file__).parents[1]
 HOSTILE = {
     "a[/x]": "a[/x]",
     "[link=http://x]a[/link]": "[link=http://x]a[/link]",

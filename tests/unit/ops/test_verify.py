@@ -13,8 +13,8 @@ from typer.testing import CliRunner
 from claim_check.messages.delivery import Delivery
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
+from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.dlq.queue import DeadLetterQueue
-from claim_check_ops.inventory import DeployedFunction
 from claim_check_ops.verify import command
 from claim_check_ops.verify.checks import Check, Steps
 from claim_check_ops.verify.consumers import ConsumerTest

@@ -19,7 +19,7 @@ import faulthandler, multiprocessing, os, runpy, signal, sys, threading, types
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from claim_check.aws import wiring
 from claim_check.errors import DeadlineExceeded, InvalidSetting, ReceiveRefused
-from claim_check_ops import process
+from claim_check_ops.shell import process
 from claim_check_ops.__main__ import main
 from claim_check_ops.cli import app
 

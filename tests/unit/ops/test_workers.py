@@ -5,10 +5,10 @@ import json
 import pytest
 
 from claim_check.settings import ConsumerSettings
-from claim_check_ops import aws
-from claim_check_ops.deployments import consumer_settings, database_url, deployed, every_function
-from claim_check_ops.inventory import DeploymentNotFound, Inventory
-from claim_check_ops.reconciler_lookup import reconciler_settings
+from claim_check_ops.discovery.deployments import consumer_settings, database_url, deployed, every_function
+from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
+from claim_check_ops.discovery.reconciler_lookup import reconciler_settings
+from claim_check_ops.shell import aws
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
 from tests.support.fakes.stacks import FakeStacks
 

@@ -16,7 +16,7 @@ from rich.console import Console
 from typer.testing import CliRunner, Result
 
 import demo.__main__ as command
-from claim_check_ops import terminal
+from claim_check_ops.shell import terminal
 from demo.scenario import Row, Scenario, Step
 from demo.timeline import Segment, parse, path
 
@@ -168,7 +168,7 @@ def test_the_report_is_one_file_of_escaped_text_without_anything_confidential(
 
 def test_progress_is_visible_without_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     now = [0.0]
-    monkeypatch.setattr("claim_check_ops.terminal.time.monotonic", lambda: now[0])
+    monkeypatch.setattr("claim_check_ops.shell.terminal.time.monotonic", lambda: now[0])
     printed = io.StringIO()
     console = Console(force_terminal=False, width=40, file=printed)
     with terminal.progress(console, "preparing") as show:

@@ -263,17 +263,23 @@ def test_library_modules_do_not_import_the_compat_package_directly() -> None:
 
 
 @pytest.mark.parametrize(
-    "folder, exceptions",
-    [("constructs/claim_check_cdk", []), ("ops/claim_check_ops", ["_compat.variables", "_compat.meanings"])],
+    "folder, lowest, exceptions",
+    [
+        ("constructs/claim_check_cdk", ["base"], []),
+        ("ops/claim_check_ops", ["events", "discovery", "shell"], ["_compat.variables", "_compat.meanings"]),
+    ],
     ids=["constructs", "CLI"],
 )
-def test_each_folder_imports_only_from_those_listed_below_it(folder: str, exceptions: list[str]) -> None:
+def test_each_folder_imports_only_from_those_listed_below_it(
+    folder: str, lowest: list[str], exceptions: list[str]
+) -> None:
     package = ROOT / folder
     docstring = ast.get_docstring(ast.parse((package / "__init__.py").read_text(encoding="utf-8")))
     order = re.findall(r"^    (\w+)(?:/|\.py) ", docstring, re.MULTILINE)
     place_of = {path: path.relative_to(package).parts[0].removesuffix(".py") for path in sources(package)}
     del place_of[package / "__init__.py"]
     assert sorted(order) == sorted(set(place_of.values()))
+    assert order[-len(lowest) :] == lowest
 
     upward = []
     for path, place in place_of.items():

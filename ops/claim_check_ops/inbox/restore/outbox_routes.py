@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from claim_check import tables
 from claim_check.aws import wiring
 from claim_check.settings import RelaySettings
-from claim_check_ops.deployments import every_function, settings_of
+from claim_check_ops.discovery.deployments import every_function, settings_of
+from claim_check_ops.discovery.inventory import current_inventory
 from claim_check_ops.inbox.restore.scans import changed_rows
-from claim_check_ops.inventory import current_inventory
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow

@@ -11,15 +11,15 @@ from rich.console import Console
 from claim_check.aws import wiring
 from claim_check.errors import InvalidSetting
 from claim_check.tables import is_database_url
-from claim_check_ops import terminal
 from claim_check_ops.dlq.inbox_copies import has_message
 from claim_check_ops.inbox.rerun_views import name_events
 from claim_check_ops.inbox.restore.former import InboxComparison
 from claim_check_ops.inbox.restore.outbox_check import OutboxComparison, compare_with_outboxes
 from claim_check_ops.inbox.restore.recovery import copy_records
 from claim_check_ops.inbox.restore.same_inbox import sameness
-from claim_check_ops.suggestions import suggest
-from claim_check_ops.terminal import counted
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.terminal import counted
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow

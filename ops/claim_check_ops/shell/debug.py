@@ -7,8 +7,8 @@ from typing import Any
 
 import botocore.session
 
-from claim_check_ops.aws import without_credentials
-from claim_check_ops.terminal import printable
+from claim_check_ops.shell.aws import without_credentials
+from claim_check_ops.shell.terminal import printable
 
 
 def print_requests(session: botocore.session.Session) -> None:

@@ -24,8 +24,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 from claim_check.aws.failures import code_of
 from claim_check.aws.session import config_for, shared
 from claim_check.errors import InvalidSetting
-from claim_check_ops import aws, terminal
-from claim_check_ops.inventory import DeployedFunction, DeploymentNotFound, Inventory
+from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound, Inventory
+from claim_check_ops.shell import aws, terminal
 
 PATIENCE_SECONDS: Final = 5.0
 """How long to wait for a message to be received before checking its function. Most are received sooner."""

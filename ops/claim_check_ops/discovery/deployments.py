@@ -29,7 +29,7 @@ from claim_check.settings import (
 )
 from claim_check.tables import is_database_url
 from claim_check_ops._compat.variables import current_variables
-from claim_check_ops.inventory import (
+from claim_check_ops.discovery.inventory import (
     CONSUMER_FIELDS,
     DeployedFunction,
     DeploymentNotFound,
@@ -599,7 +599,7 @@ _MOVED: Final = {
 def _moved_name(module: str, name: str) -> object:
     if name not in _MOVED:
         raise AttributeError(f"module {module!r} has no attribute {name!r}")
-    return getattr(import_module(f"claim_check_ops.{_MOVED[name]}"), name)
+    return getattr(import_module(f"claim_check_ops.discovery.{_MOVED[name]}"), name)
 
 
 forward(__name__, _moved_name)

@@ -12,7 +12,7 @@ from typing import Any, Final
 import botocore.session
 
 from claim_check.errors import InvalidSetting
-from claim_check_ops.aws import new_session
+from claim_check_ops.shell.aws import new_session
 
 _PROFILE: Final = ("AWS_DEFAULT_PROFILE", "AWS_PROFILE")  # in botocore's order of precedence
 _WEB_IDENTITY: Final = ("AWS_ROLE_ARN", "AWS_ROLE_SESSION_NAME", "AWS_WEB_IDENTITY_TOKEN_FILE")

@@ -9,7 +9,7 @@ from claim_check.settings import (
     PRODUCER_OUTPUT,
     ProducerSettings,
 )
-from claim_check_ops.deployments import (
+from claim_check_ops.discovery.deployments import (
     CONSUMER_VARIABLE,
     PIPELINE,
     SERVICE_VARIABLE,
@@ -17,7 +17,7 @@ from claim_check_ops.deployments import (
     one_name,
     only_function,
 )
-from claim_check_ops.inventory import (
+from claim_check_ops.discovery.inventory import (
     DeployedFunction,
     DeploymentNotFound,
     Inventory,

@@ -14,8 +14,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
 from claim_check.settings import KeyFilter
-from claim_check_ops import aws
-from claim_check_ops.suggestions import suggest_aws
+from claim_check_ops.shell import aws
+from claim_check_ops.shell.suggestions import suggest_aws
 
 if TYPE_CHECKING:
     from claim_check.settings import DropLocation

@@ -13,7 +13,7 @@ from claim_check.aws.session import shared
 from claim_check.errors import ReadRefused
 from claim_check.limits import DAY_SECONDS
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.aws import get_queue
+from claim_check_ops.shell.aws import get_queue
 
 SHORTEST_PLAN_SECONDS: Final = 3 * DAY_SECONDS
 """The lower bound of a retention: the default ``before_send`` and ``triage``, plus one day for rounding up."""

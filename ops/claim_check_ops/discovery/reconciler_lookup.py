@@ -10,7 +10,7 @@ from claim_check.settings import (
     ReconcilerSettings,
     RelaySettings,
 )
-from claim_check_ops.deployments import (
+from claim_check_ops.discovery.deployments import (
     OUTBOX,
     PAYLOADS,
     RECONCILER,
@@ -18,7 +18,7 @@ from claim_check_ops.deployments import (
     find_variables,
     one_name,
 )
-from claim_check_ops.inventory import (
+from claim_check_ops.discovery.inventory import (
     DeployedFunction,
     DeploymentNotFound,
     Inventory,
@@ -26,7 +26,7 @@ from claim_check_ops.inventory import (
     unreadable,
     why_unreadable,
 )
-from claim_check_ops.suggestions import suggest
+from claim_check_ops.shell.suggestions import suggest
 
 BY_HAND: Final = "by-hand"
 """The reconciler name to use when the CLI reconciles a bucket that has no `Reconciler` deployed."""

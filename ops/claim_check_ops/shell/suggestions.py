@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from claim_check_ops.running_command import running_command
+from claim_check_ops.shell.running_command import running_command
 
 _COMPONENT: Final = frozenset({"--component", "--consumer", "--function", "--ingest", "--outbox", "--table"})
 """The options that select a component. ``--database`` is left out, because its URL can contain a password."""

@@ -20,9 +20,9 @@ from claim_check.aws.account import fix_for_lookup, fix_in_shell, is_not_found
 from claim_check.aws.failures import code_of, kind_of
 from claim_check.errors import InvalidSetting
 from claim_check.settings import PRODUCER_OUTPUT, WORKER_LOG_GROUP, WORKER_OUTPUT, WORKER_ROLE, ConsumerSettings
-from claim_check_ops import aws, terminal
 from claim_check_ops._compat.variables import current_variables
-from claim_check_ops.suggestions import suggest
+from claim_check_ops.shell import aws, terminal
+from claim_check_ops.shell.suggestions import suggest
 
 CONSUMER_FIELDS: Final = ("consumer", "queue_url", "inbox_table")
 """The settings that every consumer has. Together, they identify it."""

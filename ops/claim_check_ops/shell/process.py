@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final
 import typer
 
 from claim_check.errors import DeadlineExceeded, InvalidSetting
-from claim_check_ops.signals import stopped_by_signals
-from claim_check_ops.terminal import FAILED, exit_codes
+from claim_check_ops.shell.signals import stopped_by_signals
+from claim_check_ops.shell.terminal import FAILED, exit_codes
 
 if TYPE_CHECKING:
     from multiprocessing.process import BaseProcess
