@@ -1,7 +1,7 @@
 """Trace and correlation IDs travel from the producer through SQS to the consumer's log.
 
 The emulator drops system attributes in SendMessageBatch, so the test intercepts the message and sends it with
-SendMessage. tests/unit/test_traces.py covers dead-lettering and redrives.
+SendMessage. tests/unit/telemetry/test_traces.py covers dead-lettering and redrives.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ SHELL = {
 
 @pytest.mark.slow
 def test_unit_tests_pass_regardless_of_the_environment_variables_in_the_shell():
-    tests = ["tests/unit/ops/test_terminal.py", "tests/unit/aws/test_sqs.py"]
+    tests = ["tests/unit/ops/shell/test_terminal.py", "tests/unit/aws/test_sqs.py"]
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests],
         cwd=command.PROJECT,

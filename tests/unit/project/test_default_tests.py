@@ -10,7 +10,7 @@ from tests.support.pages import ROOT
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("paths", [[], ["tests/unit/test_event.py"]])
+@pytest.mark.parametrize("paths", [[], ["tests/unit/messages/test_event.py"]])
 def test_pytest_collects_only_the_infrastructure_tests_when_no_path_is_given(paths):
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-o", "python_files=test_event*.py", *paths]
     printed = subprocess.check_output(command, cwd=ROOT, text=True)

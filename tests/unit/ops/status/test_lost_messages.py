@@ -7,7 +7,7 @@ import pytest
 from claim_check.consume.inbox.rows import FILE_ID_PREFIX
 from claim_check.testing.clock import START
 from tests.support.status_world import DELAYED, DLQ, IN_FLIGHT, QUEUE, VISIBLE, row
-from tests.unit.ops.test_status_checks import seen
+from tests.unit.ops.status.test_checks import seen
 
 EMPTY = [0] * 9
 

@@ -24,7 +24,7 @@ from claim_check_ops.cli import app
 from claim_check_ops.init import PROJECT
 from tests.support.projects import SHARED_BUILDS
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[4]
 WITHOUT_AWS = {
     "PATH": os.environ["PATH"],
     "AWS_CONFIG_FILE": os.devnull,

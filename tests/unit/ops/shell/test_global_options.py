@@ -18,7 +18,7 @@ from claim_check_ops.cli import app
 from claim_check_ops.local.running import announce
 from tests.support.scripted_aws import scripted_aws
 from tests.support.status_world import VARIABLES
-from tests.unit.ops.test_shell import empty_account, every_command
+from tests.unit.ops.shell.test_aws_session import empty_account, every_command
 
 CONFIG = """
 [profile work]

@@ -36,7 +36,7 @@ def test_a_construct_error_prints_the_value_and_limits_in_full() -> None:
 
 
 def test_no_source_file_formats_numbers_with_the_g_specifier_at_its_default_precision() -> None:
-    root = Path(__file__).resolve().parents[2]
+    root = Path(__file__).resolve().parents[3]
     files = [path for folder in ("constructs", "lambda_src", "ops") for path in (root / folder).rglob("*.py")]
     assert files
     found = [path for path in files if re.search(r":,?g\}", path.read_text(encoding="utf-8"))]

@@ -23,7 +23,7 @@ def test_cli_says_to_install_the_cli_extra_if_it_is_missing(monkeypatch: pytest.
 
 
 def test_version_option_prints_a_version_that_is_in_the_changelog() -> None:
-    changelog = (Path(__file__).parents[3] / "CHANGELOG.md").read_text(encoding="utf-8")
+    changelog = (Path(__file__).parents[4] / "CHANGELOG.md").read_text(encoding="utf-8")
     assert f"## {version('claim-check-sqs')}\n" in changelog
     assert CliRunner().invoke(app, ["--version"]).stdout == f"claim-check-sqs {version('claim-check-sqs')}\n"
 
