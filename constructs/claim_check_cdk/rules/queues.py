@@ -87,7 +87,7 @@ def check_reaches_dead_letter_queue(queue: Resource) -> Iterator[Finding]:
     except UnknownValueError:  # Not reported as unverified, because no guarantee covers another consumer.
         return
     kept = at_most(queue, "MessageRetentionPeriod", SQS_MAX_RETENTION_SECONDS)
-    if kept <= count * visibility + delay:
+    if max(visibility, delay) < kept <= count * visibility + delay:  # check_retention reports anything shorter
         value = f"MessageRetentionPeriod = {format_seconds(kept)}"
         limit = (
             f"must be more than maxReceiveCount x VisibilityTimeout + DelaySeconds = {count} x {visibility} s + "
