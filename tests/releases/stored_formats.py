@@ -10,8 +10,9 @@ from pathlib import Path
 _UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _VARYING = re.compile(
     rf"(?P<uuid>{_UUID})"
-    r"|(?P<time>\d{4}-\d\d-\d\dT[\d:.]+)"
-    r"|(?P<shard>(?<=orders#)\d+\b)"
+    r"|(?P<time>\d{4}-\d\d-\d\dT[\d:.]+Z)"
+    r"|(?P<postgres_time>\d{4}-\d\d-\d\dT[\d:.]+)"  # its width varies, because it has no trailing zeros
+    r"|(?P<shard>(?<=orders#)[1-9]?\d\b)"
     r"|(?P<microseconds>\b\d{16}\b)"
     r"|(?P<milliseconds>\b0?\d{13}\b)"
     r"|(?P<fraction>\b\d{10}\.\d+)"
@@ -52,4 +53,10 @@ def _decompressed(copy: re.Match[str]) -> str:
 
 
 def _masked(value: object) -> str:
-    return _VARYING.sub(lambda match: f"<{match.lastgroup}>", json.dumps(value))
+    return _VARYING.sub(_placeholder, json.dumps(value))
+
+
+def _placeholder(match: re.Match[str]) -> str:
+    """Name the kind of value, and its width if that's part of the format, as precision and padding are."""
+    width = len(match[0]) if match.lastgroup in {"time", "milliseconds"} else ""
+    return f"<{match.lastgroup}{width}>"

@@ -52,3 +52,17 @@ def test_a_sample_in_a_new_format_is_kept(tmp_path, change):
     samples = [write_sample(tmp_path / "0.1"), write_sample(tmp_path / "0.2", **change)]
     drop_known_formats(tmp_path / "0.2")
     assert samples_in(tmp_path) == samples
+
+
+@pytest.mark.parametrize(
+    "old, new",
+    [
+        ("2027-01-01T10:00:00Z", "2027-01-01T10:00:00.123Z"),
+        ("1800000000000", "01800000000000"),
+        ("orders#3", "orders#03"),
+    ],
+)
+def test_another_precision_or_padding_is_a_new_format(tmp_path, old, new):
+    before = write_sample(tmp_path / "0.1", states=[old])
+    after = write_sample(tmp_path / "0.2", states=[new])
+    assert format_of(before) != format_of(after)
