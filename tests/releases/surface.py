@@ -27,6 +27,7 @@ INTERNAL = (
     "claim_check.sql.Database.",
     "claim_check.sql.PostgresInbox.",
     "claim_check.sql.PostgresOutbox.",
+    "claim_check_ops.events.selection.",
     "claim_check_ops.plan.",
     "claim_check_ops.selection.",
     "claim_check_ops.verify.",

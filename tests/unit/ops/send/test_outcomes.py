@@ -144,7 +144,7 @@ def send_failing_file(command, *options, **changes):
 
 
 RUNNING = {"state": "IN_PROGRESS", "attempts": 2, "lease_until": 1e10}
-KEY_ERROR = r"KeyError at test_send_outcomes\.py:\d+"
+KEY_ERROR = r"KeyError at test_outcomes\.py:\d+"
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,7 @@ ONLY_NAMES = {"dlq delete", "dlq export", "dlq replace", "erase", "inbox show", 
 
 NOT_SUGGESTIONS = {
     "_compat/local.py: verify",
+    "_compat/modules.py: aws",
     "_compat/options.py: inbox list --max-rows",
     "cli.py: claim-check",
     "dlq/planner.py: dlq redrive",
