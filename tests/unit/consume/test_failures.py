@@ -1,5 +1,6 @@
 """Pipelines and ingesters decide alike when to retry, and show a traceback only where that was asked for."""
 
+import io
 import time
 from email.utils import formatdate
 from http import HTTPStatus
@@ -129,7 +130,9 @@ def test_an_error_whose_attributes_raise_is_still_described():
 
 
 def urllib_error(status):
-    return HTTPError("https://example.com/secret", status, "secret", {}, None)
+    error = HTTPError("https://example.com/secret", status, "secret", {}, io.BytesIO())
+    error.close()  # Python 3.14 warns about a response that was left open
+    return error
 
 
 def requests_error(status):
