@@ -81,7 +81,7 @@ class Runner:
 def _outcome(check, app):
     is_rehearsal = app.account.is_emulator and getattr(check, "needs_aws", False)
     try:
-        check(app)
+        observed = check(app) or ""
     except Undecided as reason:
         return UNDECIDED, str(reason)
     except (Mismatch, TimeoutError, ClientError) as error:
@@ -92,5 +92,5 @@ def _outcome(check, app):
         place = traceback.extract_tb(error.__traceback__)[-1]
         return FAILED, f"{type(error).__name__}: {error} ({Path(place.filename).name}:{place.lineno})"
     if is_rehearsal:
-        return UNDECIDED, "Needs AWS. The emulator agrees."
-    return PASSED, ""
+        return UNDECIDED, f"Needs AWS. The emulator agrees. {observed}".rstrip()
+    return PASSED, observed

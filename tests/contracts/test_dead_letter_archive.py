@@ -104,6 +104,19 @@ def test_messages_sent_in_the_same_millisecond_are_ordered_by_sequence_number(ca
     assert bodies(case) == ["9", "18849496460467696128", "18849496460467696129"]
 
 
+@pytest.mark.parametrize("moved_number", ["1", "6"], ids=["kept", "renewed"])
+def test_a_fifo_message_that_sqs_moved_keeps_its_place_despite_its_older_time(case: Case, moved_number: str) -> None:
+    fifo = {"queue": f"{QUEUE}.fifo", "group_id": "g"}
+    group = [
+        message("a", sent=20, sequence_number="5", **fifo),
+        message("b", sent=10, sequence_number=moved_number, dead_letter_source="arn", **fifo),
+        message("c", sent=30, sequence_number="7", **fifo),
+    ]
+    for position, each in enumerate(group):
+        case.archive.put(ArchivedMessage.of(each.delivery, now=each.archived_at + position / 100))
+    assert bodies(case, fifo["queue"]) == ["a", "b", "c"]
+
+
 def test_queues_are_kept_separate_even_if_one_name_is_a_prefix_of_another(case: Case) -> None:
     case.archive.put(message("one", queue="documents-dlq"))
     case.archive.put(message("other", queue="documents-dlq-2"))

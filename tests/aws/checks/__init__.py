@@ -1,5 +1,7 @@
 """The checks, in the order of the report. Each is a function that takes a `DeployedApp`.
 
+A check can return a sentence about what it observed, which becomes its row's detail.
+
 These files aren't named ``test_*``, so pytest never runs them.
 """
 

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from claim_check.dead_letters.archive import (
     ArchivedMessage,
     archive_key,
     archive_prefix,
     encode_archived,
+    in_fifo_order,
+    keys_by_message,
     read_archived,
 )
-from claim_check.messages.delivery import Delivery
+from claim_check.messages.delivery import Delivery, is_fifo
 from claim_check.testing.faults import Faults
 
 
@@ -42,12 +44,16 @@ class FakeArchive:
             return True
 
     def messages(self, queue: str) -> Iterator[ArchivedMessage]:
-        """Messages of a queue, oldest first."""
-        for key in self._keys(queue):
+        """Messages of a queue, in its order."""
+        listed = keys_by_message([self._keys(queue)])
+        yield from in_fifo_order(listed, self._read_all) if is_fifo(queue) else self._read_all(listed)
+
+    def _read_all(self, listed):
+        for (key,) in listed:
             with self.faults.around("archive_read"):
                 content = self.objects.get(key)
             if content is not None:
-                yield read_archived(key, content)
+                yield replace(read_archived(key, content), keys=[key])
 
     def count(self, queue: str, limit: int | None = None) -> int:
         return len(self._keys(queue)[:limit])
