@@ -1,0 +1,175 @@
+"""``with tx.connection:`` is a savepoint. Each account starts at 100."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from unittest.mock import Mock
+
+import psycopg
+import pytest
+
+from claim_check import PermanentError, RetryLater
+from claim_check.sql import PostgresInbox
+from tests.support.harness import Fakes
+from tests.support.worker_world import make_worker
+
+
+@pytest.fixture(params=["threads", "one message", "worker"])
+def consume(request, database):
+    """Gives a function of the transaction one attempt. Returns the balance, and the error or None."""
+
+    def run(steps):
+        database.execute(b"DROP TABLE IF EXISTS account")
+        database.execute(b"CREATE TABLE account (balance int CHECK (balance >= 0))")
+        database.execute(b"INSERT INTO account VALUES (100)")
+        database.execute(b"TRUNCATE claim_check.inbox")
+        world = Fakes()
+        table = PostgresInbox(database)
+        sent = world.send()
+        options = {"table": table, "max_attempts": 1, "one_message": request.param == "one message"}
+        if request.param == "worker":
+            make_worker(world, lambda _, tx: steps(tx), consumer=options).run()
+        else:
+            world.settle(lambda: world.consumer(lambda _, tx: steps(tx), **options))
+        (row,) = table.rows([world.key(sent.envelope)]).values()
+        [(balance,)] = database.execute(b"SELECT balance FROM account")
+        return balance, row.last_message
+
+    return run
+
+
+def debit(connection, amount=10):
+    connection.execute("UPDATE account SET balance = balance - %s", [amount])
+
+
+def debit_in_a_block(tx):
+    with tx.connection as connection:
+        debit(connection)
+
+
+def test_a_retried_block_debits_once(consume):
+    notify = Mock(side_effect=[ConnectionError, None])
+
+    def steps(tx):
+        for _ in range(2):
+            with suppress(ConnectionError), tx.connection:
+                debit(tx.connection)
+                notify()
+
+    assert consume(steps) == (90, None)
+
+
+@pytest.mark.parametrize("in_a_load", [False, True])
+def test_a_failed_statement_undoes_only_its_block(consume, in_a_load):
+    def save(amounts, tx):
+        for amount in amounts:
+            debit(tx.connection, 1)
+            with suppress(psycopg.IntegrityError), tx.connection:
+                debit(tx.connection, 2)
+                debit(tx.connection, amount)
+
+    amounts = [10, 500, 10]
+    assert consume(lambda tx: tx.load(amounts, save) if in_a_load else save(amounts, tx)) == (73, None)
+
+
+def test_a_block_does_not_commit(consume):
+    check = Mock(side_effect=[RetryLater("not yet", seconds=5, waiting=True), None])
+
+    def steps(tx):
+        debit_in_a_block(tx)
+        check()
+
+    assert consume(steps) == (90, None)
+
+
+def test_a_savepoint_can_be_nested_in_a_block(consume):
+    def steps(tx):
+        with tx.connection:
+            debit(tx.connection)
+            with suppress(KeyError), tx.connection.transaction():
+                debit(tx.connection)
+                raise KeyError
+
+    assert consume(steps) == (90, None)
+
+
+def nested(tx):
+    with tx.connection, suppress(ValueError):
+        debit(tx.connection)
+        debit_in_a_block(tx)
+
+
+def on_two_threads(tx):
+    with tx.connection, ThreadPoolExecutor() as pool:
+        debit(tx.connection)
+        pool.submit(debit_in_a_block, tx)
+
+
+async def in_two_tasks(tx):
+    async def task():
+        with tx.connection:
+            debit(tx.connection)
+            await asyncio.sleep(0)
+
+    await asyncio.gather(task(), task(), return_exceptions=True)
+
+
+def continued_after_a_rollback(tx):
+    with tx.connection, suppress(Exception):
+        debit(tx.connection)
+        tx.connection.rollback()
+
+
+def around_a_load(tx):
+    with tx.connection:
+        tx.load([1], lambda _, tx: debit(tx.connection))
+
+
+def joined_and_undone(tx):
+    with suppress(KeyError), tx.join() as connection:
+        debit(connection)
+        raise KeyError
+
+
+@pytest.mark.parametrize(
+    "steps, text",
+    [
+        (nested, "overlap"),
+        (on_two_threads, "overlap"),
+        (in_two_tasks, "overlap"),
+        (continued_after_a_rollback, "continued after a rollback"),
+        (around_a_load, "left a savepoint"),
+        (joined_and_undone, "rolled back or closed with writes"),
+    ],
+)
+def test_a_block_that_cannot_keep_its_meaning_fails_the_attempt(consume, steps, text):
+    balance, error = consume(steps)
+    assert balance == 100
+    assert text in error
+
+
+def test_a_rollback_before_raising_keeps_the_handlers_error(consume):
+    def steps(tx):
+        with suppress(PermanentError), tx.connection:
+            debit(tx.connection, 50)
+            tx.connection.rollback()
+            raise PermanentError
+        debit_in_a_block(tx)
+
+    assert consume(steps) == (90, None)
+
+
+def test_following_the_advice_about_a_rollback_keeps_a_refused_debit_out(consume):
+    def before(tx):
+        debit(tx.connection, 50)
+        tx.connection.execute("ROLLBACK AND CHAIN")
+        debit(tx.connection, 1)
+
+    def as_advised(tx):
+        with suppress(PermissionError), tx.connection:
+            debit(tx.connection, 50)
+            raise PermissionError
+        debit(tx.connection, 1)
+
+    assert "raise an exception there" in consume(before)[1]
+    assert consume(as_advised) == (99, None)
