@@ -11,6 +11,8 @@ from opentelemetry import trace
 from opentelemetry.trace import Link, SpanContext, SpanKind, StatusCode, TraceFlags
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
+from claim_check.errors import is_wait
+
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
 
@@ -70,7 +72,8 @@ def span(
         try:
             yield
         except BaseException as error:
-            fail(type(error).__qualname__)
+            if not is_wait(error):
+                fail(type(error).__qualname__)
             raise
 
 

@@ -1,0 +1,138 @@
+"""``RetryLater(waiting=True)`` delays a message without failing it."""
+
+import copy
+from unittest.mock import Mock
+
+import pytest
+
+from claim_check import Event, RetryLater
+from claim_check.testing import run, run_batch, run_ingest
+from tests.support.harness import DOCUMENTS, Fakes, documents
+from tests.support.recorded_spans import recorded
+from tests.support.worker_world import make_worker
+
+
+def wait(seconds=60):
+    return RetryLater("confidential", seconds=seconds, waiting=True)
+
+
+def raising(*errors):
+    """Return a handler that writes, raises each error in turn, and then succeeds."""
+    check = Mock(side_effect=[*errors, None])
+
+    def handle(message, tx):
+        documents(message, tx)
+        check()
+
+    return handle
+
+
+@pytest.fixture(params=["threads", "one message", "worker"])
+def consume(request):
+    def settle(world, handler, **options):
+        if request.param == "worker":
+            make_worker(world, handler, consumer=options).run()
+        else:
+            world.settle(lambda: world.consumer(handler, one_message=request.param == "one message", **options))
+
+    return settle
+
+
+def test_waiting_uses_no_attempt_and_logs_no_error(consume):
+    world = Fakes()
+    sent = world.send()
+    began = world.clock.now()
+    consume(world, raising(*[wait()] * 12), max_attempts=1)
+    assert (world.effects(sent), world.row(sent).attempts, world.dead_lettered()) == (1, 1, [])
+    assert world.clock.now() - began == 12 * 60
+    assert world.telemetry.events("error") == world.telemetry.events("warning") == []
+    assert world.telemetry.counts["Waiting"] == 12
+    assert "confidential" not in str(world.telemetry.lines)
+
+
+def test_failures_between_waits_still_count(consume):
+    world = Fakes()
+    sent = world.send()
+    consume(world, raising(KeyError, wait(), wait(), KeyError), max_attempts=2)
+    assert world.dead_lettered() == [(sent.sqs_message_id, "HandlerFailed")]
+    assert len(world.telemetry.events("error")) == 2
+
+
+def test_waiting_does_not_start_the_clock_of_retry_for(consume):
+    world = Fakes()
+    sent = world.send()
+    consume(world, raising(wait(3600), wait(3600), KeyError, KeyError), max_attempts=1, retry_for_seconds=600)
+    assert world.effects(sent) == 1
+    assert world.telemetry.counts["FailingForSeconds"] < 60
+
+
+@pytest.mark.parametrize("dead_letter", [True, False])
+def test_a_waiting_message_holds_up_only_its_own_fifo_group(consume, dead_letter):
+    world = Fakes(fifo=True)
+    for name in ("a1", "a2", "b1"):
+        world.send(world.envelope(identity=name), group=name[0])
+    check = Mock(side_effect=[wait()] * 7 + [None])
+    order = []
+
+    def handle(message, _tx):
+        if message.message_id == "a1":
+            check()
+        order.append(message.message_id)
+
+    consume(world, handle, dead_letter=dead_letter)
+    assert order == ["b1", "a1", "a2"]
+    assert "GroupBlocked" not in world.telemetry.counts
+
+
+def test_a_load_resumes_after_a_wait(consume):
+    world = Fakes()
+    world.send()
+    check = Mock(side_effect=[None, wait(), wait(), None, None])
+
+    def save(names, tx):
+        tx.put(DOCUMENTS, {"pk": names[0]})
+        check()
+
+    consume(world, lambda _, tx: tx.load(["a", "b", "c"], save, size=1), max_attempts=1)
+    assert [item["pk"] for item in world.table.items(DOCUMENTS.name)] == ["a", "b", "c"]
+
+
+def test_a_handlers_own_error_with_the_same_code_is_still_a_failure(capsys):
+    class NotReady(RetryLater):
+        code = "Waiting"
+        waiting = True
+
+    assert run(raising(NotReady("", seconds=1)), max_attempts=1).dead_lettered == "Waiting"
+    assert "An attempt failed" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("error", [copy.copy(wait()), ExceptionGroup("", [wait()])], ids=["copy", "group"])
+def test_a_wait_can_come_from_another_process_or_task(error, capsys):
+    assert run(raising(error), max_attempts=1).dead_lettered is None
+    assert capsys.readouterr().err == ""
+
+
+def test_a_wait_is_not_an_error_in_a_trace():
+    with recorded() as spans:
+        run(raising(wait()))
+    assert {span.status.is_ok for span in spans.all()} == {True}
+
+
+def test_an_ingest_can_wait(capsys):
+    check = Mock(side_effect=[wait()] * 7 + [None])
+    result = run_ingest(lambda *_: check(), lambda *_: None, ("a.txt", b"a"))
+    assert (result.attempts, result.dead_lettered, capsys.readouterr().err) == (8, None, "")
+
+
+@pytest.mark.parametrize("group_id", [None, "g"])
+def test_a_handler_that_waits_forever_ends_the_test_run(group_id, monkeypatch):
+    monkeypatch.setattr("claim_check.testing.world.SQS_MAX_RECEIVE_COUNT", 20)
+
+    def handle(message, tx):
+        if message.message_id == "a":
+            raise ExceptionGroup("", [wait()])
+        documents(message, tx)
+
+    events = [Event("Job", tenant_id="t", payload=b"", message_id=name, group_id=group_id) for name in "ab"]
+    result = run_batch(handle, events)
+    assert (result.dead_letters, result.attempts, len(result.writes)) == ({"a": "Waiting"}, 21, 1)
