@@ -22,7 +22,8 @@ def warning_about(files: Iterable[Path]) -> str | None:
     more = f", and {len(found) - _NAMED_FILES} more" if len(found) > _NAMED_FILES else ""
     return (
         f"These files look like secrets, and are deployed with the function: {', '.join(found[:_NAMED_FILES])}{more}. "
-        "Fix: move them out of handler_package, and keep secrets in Secrets Manager."
+        "Fix: if your handler reads them, have it use Secrets Manager instead. Then move them out of handler_package, "
+        "and replace any secret that was already deployed."
     )
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ast
 import json
+import os
 import re
 import warnings
 from collections.abc import Iterator
@@ -46,7 +47,7 @@ class Edits:
         self._deploy_command = deploy_command
         self._deployment: object = None
         self._folders: set[Path] = set()
-        self._stamps = self._scan(self._project)
+        self._stamps = self._scan_project()
         self._follow_deployment()
 
     def new_lines(self) -> Iterator[str]:
@@ -57,8 +58,11 @@ class Edits:
         with suppress(OSError, ValueError):  # a synth is rewriting the assembly, so try again on the next call
             self._follow_deployment()
         earlier = self._stamps
-        self._stamps = self._scan(self._project, *self._folders)
+        self._stamps = self._scan_project() | self._scan(*self._folders)
         changed = sorted({path for path, _ in earlier.items() ^ self._stamps.items()})
+        # A file that the handler's folder links to can be in the project under its own path as well.
+        reloaded = {os.path.realpath(path) for path in changed if self._is_handler_code(path)}
+        changed = [path for path in changed if self._is_handler_code(path) or str(path) not in reloaded]
         undeployed = [path for path in changed if self._needs_deployment(path)]
         saved = [
             path for path in changed if path.suffix == ".py" and self._is_handler_code(path) and path not in undeployed
@@ -93,6 +97,10 @@ class Edits:
         self._stamps = self._scan(*folders - self._folders) | self._stamps
         self._folders = folders
         self._deployment = deployment
+
+    def _scan_project(self) -> dict[Path, Stamp]:
+        """Scan the project without following its links, which can lead to any amount of unrelated data."""
+        return {self._project / name: stamp for name, stamp in stamps(self._project, follow_links=False).items()}
 
     @staticmethod
     def _scan(*folders: Path) -> dict[Path, Stamp]:
