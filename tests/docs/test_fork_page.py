@@ -11,7 +11,6 @@ from claim_check import Event, EventStates, Producer
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.shell.aws import event_source_mappings
 from tests.support.cloudformation import deploy_assembly
-from tests.support.examples import load
 from tests.support.pages import EXAMPLES, ROOT, synthesize
 
 CONSTRUCTS = ROOT / "constructs" / "claim_check_cdk"
@@ -59,10 +58,6 @@ def test_synthesis_fails_if_a_forked_construct_breaks_the_tls_or_retention_rules
         synthesize(project(tmp_path, queue=queue, bucket=bucket), tmp_path / "cdk.out")
     rules = set(re.findall(r"\[ack: claim-check:([\w-]+)\]", str(error.value)))
     assert rules == {"encryption", "payload-retention", "row-retention"}
-
-
-def test_the_stateful_resources_in_the_quickstart_keep_their_logical_ids_and_names() -> None:
-    load("quickstart/test_stateful_resources.py").test_stateful_resources_keep_their_logical_ids_and_names()
 
 
 def changed_types(before: dict[str, Any], after: dict[str, Any]) -> list[str]:

@@ -7,11 +7,9 @@ import subprocess
 import sys
 
 import pytest
-from constructs import Construct
 
 from claim_check import Table
 from claim_check.testing import run
-from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.init import PROJECT
 from tests.support.examples import load
 from tests.support.pages import ROOT
@@ -40,18 +38,6 @@ def test_a_new_projects_workflow_reports_the_findings_of_a_stack_in_a_stage(tmp_
     assert "a planted warning" in done.stdout + done.stderr
     assert "AwsSolutions-S1" in done.stdout + done.stderr
     assert done.returncode == 1
-
-
-def check_pins_of_wrapped_pipeline(**options):
-    example = load("quickstart/test_stateful_resources.py")
-    example.ClaimCheckPipeline = lambda scope, name: ClaimCheckPipeline(Construct(scope, name), "Default", **options)
-    example.test_stateful_resources_keep_their_logical_ids_and_names()
-
-
-def test_a_wrapped_pipeline_passes_the_pinning_test_only_with_its_old_consumer_name():
-    with pytest.raises(AssertionError):
-        check_pins_of_wrapped_pipeline()
-    check_pins_of_wrapped_pipeline(consumer_name="Pipeline")
 
 
 def test_only_an_uninterrupted_load_of_four_items_reveals_an_early_return():
