@@ -8,6 +8,7 @@ from typing import Any
 import botocore.session
 
 from claim_check_ops.shell.aws import without_credentials
+from claim_check_ops.shell.progress_line import progress_hidden
 from claim_check_ops.shell.terminal import printable
 
 
@@ -28,7 +29,7 @@ def _print_request(
     operation = event_name.partition(".")[2]
     outcome = type(exception).__name__ if parsed_response is None else _outcome(parsed_response)
     line = printable(f"debug: {operation} {context.get('client_region')} {outcome}")
-    with suppress(OSError):  # a closed pipe must not fail a request that AWS has carried out
+    with suppress(OSError), progress_hidden():  # a closed pipe must not fail a request that AWS has carried out
         sys.stderr.write(f"{line}\n")
 
 

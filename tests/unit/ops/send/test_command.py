@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import json
 import os
+import re
 from pathlib import Path
 from typing import Any
 
@@ -215,3 +216,24 @@ def test_an_s3_address_is_rejected_with_a_pointer_to_load_from(command, note):
     assert result.exit_code == 2
     assert "load_from" in result.stderr
     assert not command.world.queue.messages(STANDARD)
+
+
+@pytest.mark.parametrize("batched_bytes", [0, 100], ids=["one by one", "one batch"])
+@pytest.mark.parametrize("call, when", [("put_if_absent", "before"), ("send_batch", "after")])
+def test_retrying_as_advised_queues_each_file_once_and_in_order(
+    command, monkeypatch, tmp_path, *, batched_bytes, call, when
+):
+    monkeypatch.setattr("claim_check_ops.send.BATCHED_BYTES", batched_bytes)
+    monkeypatch.chdir(tmp_path)
+    names = ["a", "bb", "ccc"]
+    for name in names:
+        Path(name).write_text(name)
+    command.world = SenderOnFakes(FIFO)
+    command.world.faults.fail(call, PublishError("no response"), when=when)
+    options = [*WHO, "--group", "g"]
+    errors = command.run(*names, *options, queue_url=FIFO).stderr
+    assert ("as --id" in errors.splitlines()[-1], "both again" in errors) == (True, False)
+    for identity, name in re.findall(r"(\S+)  not sent: (\w+):", errors):
+        assert command.run(name, "--id", identity, *options, queue_url=FIFO).exit_code == 0
+    queued = [decode(one.message.body).payload for one in command.world.queue.messages(FIFO)]
+    assert [payload.content_length for payload in queued] == [1, 2, 3]
