@@ -20,6 +20,7 @@ from claim_check.errors import InvalidSetting
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import new_session
 from claim_check_ops.shell.debug import print_requests
+from claim_check_ops.shell.interruptions import reporting_interruption
 from claim_check_ops.shell.process import owns_process
 from claim_check_ops.shell.profiles import chosen_account, exported_profile
 from claim_check_ops.shell.running_command import RunningCommand, running
@@ -96,7 +97,8 @@ def _invoke(invoke: Callable[[typer.Context], object], context: typer.Context) -
     with ExitStack() as until_return:
         with terminal.exit_codes():
             command = _apply(context, _until_exit if owns_process(context) else until_return)
-        with running(command):
+        name = context.command_path.removeprefix(context.find_root().command_path).strip()
+        with running(command), reporting_interruption(name):
             return invoke(context)
 
 

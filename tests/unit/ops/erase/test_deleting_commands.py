@@ -216,3 +216,21 @@ def test_erase_reports_an_archive_that_spans_two_stacks(account, monkeypatch, fu
     lines = [line for line in json.loads(done.stdout)["notReached"] if account.archive_bucket in line]
     assert (done.returncode, account.places(), len(lines)) == (0, left, is_reported)
     assert (account.run("erase --tenant {tenant} --go").returncode, account.places()) == (0, set())
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_an_interrupted_erasure_says_so_and_a_second_run_finishes_it(account, monkeypatch, as_json):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    words = "erase --tenant {tenant} --go" + " --json" * as_json
+    with monkeypatch.context() as patch:
+        patch.setattr("claim_check_ops.erase.erasure.needed_payloads", interrupt)
+        done = account.run(words)
+    assert (done.returncode, "payload" in account.places()) == (130, True)
+    assert "run the same command again" in done.stderr.partition("Interrupted.")[2]
+    if as_json:
+        assert json.loads(done.stdout)["endedAt"] is None
+    else:
+        assert done.stdout.splitlines()[-1].startswith("Interrupted.")
+    assert (account.run(words).returncode, account.places()) == (0, set())

@@ -48,6 +48,9 @@ def test_interrupted_verify_still_cleans_up(number: signal.Signals, monkeypatch:
     assert done.exit_code == 1
     assert "0 of 1 check passed" in done.stdout
     assert "Not deleted: asked to clean up" in done.stdout
+    assert done.stdout.splitlines()[-1].startswith("Interrupted.")
+    done = CliRunner().invoke(app, ["verify", "Orders", "--json"])
+    assert (done.exit_code, "Interrupted." in done.stdout, "Interrupted." in done.stderr) == (1, False, True)
 
 
 def test_verify_retries_deleting_its_test_message_when_another_reader_has_the_message_in_flight(
