@@ -62,7 +62,8 @@ class WatchedFile:
                 "payload",
                 "the file was deleted or moved after the generator had yielded its path",
                 limit="a file that exists until the batch is published",
-                fix="call seek(0) and yield the open file instead of its path, or delete it after the batch",
+                fix="delete it after the batch, or flush whatever writes to it, call seek(0), and yield the open file "
+                "instead of its path",
             )
 
     def payload_in(self, content: Section) -> Section:
