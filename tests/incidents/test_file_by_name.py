@@ -106,7 +106,10 @@ def test_the_find_command_reports_a_file_outside_the_watched_s3_prefixes_as_igno
 def test_find_lists_each_upload_that_was_never_received(shop):
     drop_unnoticed(shop, "globex/lost.csv")
     drop_unnoticed(shop, "globex/lost.csv", OTHER)
-    assert states(shop, "lost.csv") == [("NOT_RECEIVED", None), ("OVERWRITTEN", "this version was never received")]
+    assert states(shop, "lost.csv") == [
+        ("NOT_RECEIVED", None),
+        ("OVERWRITTEN", "this version has not been received, but may still be queued"),
+    ]
 
 
 def test_find_lists_a_file_older_than_the_inbox_retention_only_when_asked_for_that_file(shop):

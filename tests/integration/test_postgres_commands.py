@@ -187,7 +187,7 @@ def test_failed_outbox_messages_can_be_retried_or_discarded(place: Place) -> Non
     rows = {one["messageId"]: one["key"] for one in json.loads(place.run("outbox", "list", "--json"))["rows"]}
     place.run("outbox", "discard", rows["upload-2"])
     place.run("outbox", "retry", rows["upload-1"])
-    assert place.run("outbox", "list") == "No message has been given up.\n"
+    assert place.run("outbox", "list") == "No message has failed permanently.\n"
     place.publish("upload-1")
     place.row("upload-1", "COMPLETED")
     assert place.job() == [("uploads", "completed", 1, None)]

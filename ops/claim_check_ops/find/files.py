@@ -25,7 +25,7 @@ _PAGE_KEYS: Final = 1000
 _STATES: Final = {
     "missed": (NOT_RECEIVED, None),
     "changed": (CHANGED, "this name was already loaded with different content"),
-    "overwritten": (OVERWRITTEN, "this version was never received"),
+    "overwritten": (OVERWRITTEN, "this version has not been received, but may still be queued"),
     "tooOld": (TOO_OLD, "too old for the inbox to know whether it was loaded"),
 }
 """The state and note to display for a file whose content has no inbox row, keyed by its `catch-up` state."""

@@ -27,7 +27,8 @@ if TYPE_CHECKING:
 
 _OVERWRITTEN: Final = (
     'its file has been overwritten, and with once_per="name" the consumer loads only the current upload; upload the '
-    "earlier content again under the same name"
+    'earlier content again under the same name. Any other consumer of that file needs once_per="name" too, or it can '
+    "load the content twice"
 )
 
 

@@ -21,7 +21,7 @@ COMPUTED = "\0"
 MENTION = re.compile(rf"(?<![\w-])claim-check (?:--local )?((?:{'|'.join(CLI.commands)}|\0)(?![\w-])[^`<.]*)")
 
 DELETING = {"delete", "erase", "redrive"}
-ONLY_NAMES = {"dlq delete", "dlq export", "dlq replace", "erase", "inbox show", "local deploy", "local up"}
+ONLY_NAMES = {"dlq delete", "dlq export", "dlq replace", "erase", "inbox show", "local deploy", "local up", "send"}
 """Text may name these commands, because they can't reach an account until someone adds arguments."""
 
 NOT_SUGGESTIONS = {
