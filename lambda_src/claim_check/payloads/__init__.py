@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from claim_check.messages.envelope import Claim
+from claim_check.messages.payload_kinds import Claim
 
 if TYPE_CHECKING:
     from claim_check.payloads.store import PayloadStore

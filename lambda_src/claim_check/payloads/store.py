@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check._former import former
 from claim_check.errors import InvalidSetting, PublishError, Unavailable
 from claim_check.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
-from claim_check.messages.envelope import Claim
 from claim_check.messages.event import Content, Event, Id, guess_content_type, id_text
+from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.payloads.decompression import payload_body
 from claim_check.payloads.download import Download

@@ -20,9 +20,10 @@ from typing import Any, Final
 
 from claim_check.errors import EventTooLarge, InvalidEvent
 from claim_check.limits import KIB, LAMBDA_MAX_REQUEST_BYTES
-from claim_check.messages.envelope import Claim, parse_time
 from claim_check.messages.event import ID_FIELDS, Event, shown
 from claim_check.messages.json_encoding import encode_json
+from claim_check.messages.json_fields import parse_time
+from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.text import START_BYTES, decoding_of
 from claim_check.publish.producer import Published
 

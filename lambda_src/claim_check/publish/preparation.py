@@ -12,8 +12,10 @@ from claim_check import object_keys
 from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
 from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_event_bus, is_fifo
-from claim_check.messages.envelope import Claim, Envelope, Inline, encode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import encode
 from claim_check.messages.event import Event, file_has_changed, has_encoded_json, published_domain_ref
+from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads import source as payload_source
 from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.payloads.handover import failure_of

@@ -3,7 +3,7 @@
 import pytest
 
 from claim_check.errors import InvalidEnvelope
-from claim_check.messages.envelope import decode, encode, from_document, to_document
+from claim_check.messages.envelope_codec import decode, encode, from_document, to_document
 from claim_check.settings import ForeignMessages
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld

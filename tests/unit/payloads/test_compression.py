@@ -31,7 +31,7 @@ from claim_check.errors import (
 )
 from claim_check.foreign import extended_client
 from claim_check.limits import MIB
-from claim_check.messages.envelope import decode, encode
+from claim_check.messages.envelope_codec import decode, encode
 from claim_check.payloads import Claim, PayloadStore, compression
 from claim_check.payloads.source import opened
 from claim_check.payloads.writer import PayloadWriter

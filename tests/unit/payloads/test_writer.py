@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from claim_check import object_keys
 from claim_check.errors import AccessDenied, PayloadConflict, PublishError, Unavailable
-from claim_check.messages.envelope import Claim
+from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.checksums import Checksum
 from claim_check.payloads.objects import WriteConflict
 from claim_check.payloads.source import PayloadSource

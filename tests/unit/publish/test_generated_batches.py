@@ -7,7 +7,7 @@ import pytest
 
 from claim_check import Event, InvalidEvent, Overtaken, Producer, Published, PublishError, Unpublished
 from claim_check.limits import KIB, MIB
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish import windows
 from claim_check.testing.objects import InMemoryObjects
