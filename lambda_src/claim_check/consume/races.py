@@ -24,7 +24,7 @@ There has to be a limit, because a handler that changes the item through its own
 
 _TORN_READS: Final = (
     "the handler raised an error, but the items it read with tx.get() kept changing on every call. Fix: put the "
-    "messages that change these items into one FIFO group"
+    "messages that change these items into one FIFO group. Changing a deployed queue to FIFO replaces it and its DLQ"
 )
 
 

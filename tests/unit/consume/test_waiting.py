@@ -55,7 +55,7 @@ def test_failures_between_waits_still_count(consume):
     sent = world.send()
     consume(world, raising(KeyError, wait(), wait(), KeyError), max_attempts=2)
     assert world.dead_lettered() == [(sent.sqs_message_id, "HandlerFailed")]
-    assert len(world.telemetry.events("error")) == 2
+    assert len(world.telemetry.events("error")) == world.telemetry.counts["Waiting"] == 2
 
 
 def test_waiting_does_not_start_the_clock_of_retry_for(consume):
