@@ -1,6 +1,7 @@
 """The preview of ``dlq delete`` tells causes apart, and an interrupted change says what is left."""
 
 import re
+from unittest.mock import Mock
 
 import pytest
 
@@ -55,6 +56,11 @@ def test_an_interrupted_redrive_says_so_even_if_its_report_goes_to_a_pipe(comman
     command.world.faults.fail("send_batch", KeyboardInterrupt())
     command.run("redrive", "--go", *FAST, code=130)
     assert "interrupted. To continue" in command.stderr
+
+
+def test_an_interrupted_stop_says_that_redrives_may_go_on(command, monkeypatch):
+    monkeypatch.setattr(command.world.described, "list_queue_tags", Mock(side_effect=KeyboardInterrupt))
+    assert "may still be running" in command.run("stop", code=130)
 
 
 def test_an_interrupted_replacement_is_finished_by_repeating_it(tmp_path, monkeypatch):
