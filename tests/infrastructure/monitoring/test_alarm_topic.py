@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+from aws_cdk import aws_cloudwatch as cloudwatch
 from aws_cdk import aws_kms as kms
 from aws_cdk.assertions import Template
+from aws_cdk.aws_cloudwatch_actions import SnsAction
 
 from claim_check_cdk import AlarmTopic
 from tests.support.templates import findings, make_stack, only, resources, statements
@@ -50,3 +53,44 @@ def test_emails_accepts_a_single_string() -> None:
     stack = make_stack()
     AlarmTopic(stack, "Alarms", emails="oncall@example.com")
     assert only(Template.from_stack(stack), "AWS::SNS::Subscription")["Endpoint"] == "oncall@example.com"
+
+
+OWN_ARN = "arn:aws:sns:eu-west-1:111122223333:pager"
+
+
+class AssignsAfter(AlarmTopic):
+    def __init__(self, scope, construct_id):
+        super().__init__(scope, construct_id)
+        self.topic_arn = OWN_ARN
+
+
+class AssignsBefore(AlarmTopic):
+    def __init__(self, scope, construct_id):
+        self.topic_arn = OWN_ARN
+        super().__init__(scope, construct_id)
+
+
+class HasProperty(AlarmTopic):
+    @property
+    def topic_arn(self):
+        return OWN_ARN
+
+
+def notified_by_alarm(topic):
+    stack = topic.topic.stack
+    metric = cloudwatch.Metric(namespace="Shop", metric_name="Refunds")
+    metric.create_alarm(stack, "Alarm", threshold=1, evaluation_periods=1).add_alarm_action(SnsAction(topic))
+    return only(Template.from_stack(stack), "AWS::CloudWatch::Alarm")["AlarmActions"]
+
+
+def test_an_sns_action_notifies_the_construct_itself() -> None:
+    stack = make_stack()
+    topic = AlarmTopic(stack, "Alarms")
+    assert notified_by_alarm(topic) == [stack.resolve(topic.topic.topic_arn)]
+
+
+@pytest.mark.parametrize("subclass", [AssignsAfter, AssignsBefore, HasProperty])
+def test_a_subclass_keeps_its_own_topic_arn(subclass) -> None:
+    topic = subclass(make_stack(), "Alarms")
+    assert topic.topic_arn == OWN_ARN
+    assert notified_by_alarm(topic) == [OWN_ARN]
