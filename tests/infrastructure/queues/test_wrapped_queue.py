@@ -1,0 +1,75 @@
+"""A `MessageQueue` doesn't change a queue that it wraps, and says what to set on that queue."""
+
+import re
+
+import pytest
+from aws_cdk import CfnParameter, Duration
+from aws_cdk import aws_sqs as sqs
+
+from claim_check_cdk import InvalidSettingsError, MessageQueue
+from tests.support.templates import STRICT, imported_queue, new_stack, rules_of, warnings_of, without_function
+
+VISIBILITY = Duration.minutes(18)
+
+
+def own_queue(stack, *, max_receive_count=300, visibility_timeout=VISIBILITY):
+    redrive = sqs.DeadLetterQueue(queue=sqs.Queue(stack, "Dead"), max_receive_count=max_receive_count)
+    return sqs.Queue(stack, "Own", visibility_timeout=visibility_timeout, dead_letter_queue=redrive)
+
+
+@pytest.mark.parametrize(
+    "setting, reported",
+    [
+        ({"max_receive_count": 5}, r"max_receive_count = 5 .*'Stack/Own' has 300\."),
+        ({"visibility_timeout": Duration.minutes(10)}, r"visibility_timeout = 600 s .*'Stack/Own' has 1080 s\."),
+    ],
+)
+def test_a_setting_warns_until_the_wrapped_queue_has_it(setting, reported):
+    stack = new_stack(**STRICT)
+    MessageQueue(stack, "Queue", queue=own_queue(stack), **setting)
+    (warning,) = warnings_of(stack, "ignored-setting")
+    assert re.match(reported, warning)
+
+    stack = new_stack(**STRICT)
+    MessageQueue(stack, "Queue", queue=own_queue(stack, **setting), **setting)
+    assert rules_of(stack) == set()
+
+
+def test_only_the_users_count_warns_and_not_the_one_that_a_pipeline_computes():
+    stack = new_stack()
+    queue = own_queue(stack)
+    without_function(stack, queue=queue, retry_for=Duration.minutes(30))
+    MessageQueue(stack, "Queue", queue=queue, max_receive_count=5)
+    (warning,) = warnings_of(stack, "ignored-setting")
+    assert warning.startswith("max_receive_count = 5 ")
+
+
+@pytest.mark.parametrize("unknown", ["argument", "queue", "imported"])
+def test_a_value_that_synthesis_cannot_compare_does_not_warn(unknown):
+    stack = new_stack()
+    number = CfnParameter(stack, "Number", type="Number").value_as_number
+    tokens = {"max_receive_count": number, "visibility_timeout": Duration.seconds(number)}
+    if unknown == "argument":
+        MessageQueue(stack, "Queue", queue=own_queue(stack), **tokens)
+    else:
+        queue = own_queue(stack, **tokens) if unknown == "queue" else imported_queue(stack)
+        MessageQueue(stack, "Queue", queue=queue, max_receive_count=5, visibility_timeout=VISIBILITY)
+    assert "ignored-setting" not in rules_of(stack)
+
+
+def test_a_plain_dlq_with_the_default_retention_suits_a_default_queue():
+    stack = new_stack()
+    MessageQueue(stack, "Queue", dead_letter_queue=sqs.Queue(stack, "Dead"))
+    assert rules_of(stack) == set()
+
+
+@pytest.mark.parametrize("options", [{}, {"retry_for": Duration.minutes(30)}], ids=["default", "retry_for"])
+def test_a_queue_without_a_dlq_is_advised_a_count_that_the_pipeline_accepts(options):
+    stack = new_stack()
+    with pytest.raises(InvalidSettingsError) as caught:
+        without_function(stack, queue=sqs.Queue(stack, "Own", visibility_timeout=VISIBILITY), **options)
+    (count,) = re.findall(r"max_receive_count=(\d+)\)", str(caught.value))
+
+    stack = new_stack()
+    without_function(stack, queue=own_queue(stack, max_receive_count=int(count)), **options)
+    assert rules_of(stack) == set()
