@@ -18,7 +18,7 @@ from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.consumers.consumer_checks import check_handler_name
 from claim_check_cdk.consumers.queue_consumer import default_concurrency
 from claim_check_cdk.consumers.worker_scaling import has_auto_scaling, scale_on_backlog
-from claim_check_cdk.consumers.worker_size import DEFAULT_STORAGE_GIB, IMAGE_GIB, WantedSize
+from claim_check_cdk.consumers.worker_size import DEFAULT_STORAGE_GIB, IMAGE_GIB, MAX_STORAGE_GIB, WantedSize
 from claim_check_cdk.functions.claim_check_function import LOCAL_CONTEXT
 from claim_check_cdk.functions.deployable import check_policies_at_synth
 from claim_check_cdk.stores.exclusive import consume_alone
@@ -101,7 +101,11 @@ class FargateWorker:
         memory_mib = int(self._cfn_task.memory or 0)
         self.size = self._wanted.in_task(mistakes, memory_mib=memory_mib, storage_gib=int(self._storage_gib))
         mistakes.raise_all()
-        consume_alone(pipeline, queue, fix="leave handler out of the pipeline, and add one consumer")
+        fix = (
+            "leave handler out of the pipeline, and add one consumer. With retry_for, that can shorten the default "
+            "retention, so pass the deployed value as retention if cdk diff shows a lower one"
+        )
+        consume_alone(pipeline, queue, fix=fix)
 
     def _check_service(self, mistakes: Mistakes, time_limit: Duration | None) -> None:
         service = f"'{self._service.node.path}'"
@@ -228,10 +232,13 @@ class FargateWorker:
                 size_in_gib=self._storage_gib
             )
         if self._wanted.file_bytes > self.size.temp_mib * MIB:
+            fix = f"set the task definition's ephemeral_storage_gib to {IMAGE_GIB} GiB more than max_payload"
+            if self._wanted.temp_bytes:
+                fix = "raise the pipeline's ephemeral_storage to max_payload"
             Annotations.of(self._pipeline).add_warning_v2(
                 "claim-check:worker-storage",
                 f"The worker has {self.size.temp_mib * MIB / GIB:.15g} GiB for temporary files. A larger payload is "
-                "dead-lettered unless the handler reads it in one pass, outside a SQL transaction. Fix: lower "
-                f"max_payload, or set the task definition's ephemeral_storage_gib to {IMAGE_GIB} GiB more than "
-                "max_payload.",
+                f"dead-lettered unless the handler reads it in one pass, outside a SQL transaction. Fix: {fix}, "
+                f"within Fargate's {MAX_STORAGE_GIB} GiB. You can also lower max_payload, which rejects all larger "
+                "payloads, including queued ones.",
             )

@@ -9,7 +9,7 @@ from typing import Final
 from claim_check.limits import GIB, MIB
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.consumers.queue_consumer import FunctionSize
-from claim_check_cdk.functions.sizing import Sizing, ways_to_need_less
+from claim_check_cdk.functions.sizing import Sizing, fix_for_size, ways_to_need_less
 
 DEFAULT_STORAGE_GIB: Final = 20
 MAX_STORAGE_GIB: Final = 200
@@ -54,21 +54,23 @@ class WantedSize:
         """
         least = self._least
         least_memory = self.memory_mib or least.memory_mib
+        less_memory = "lower memory_size_mib" if self.memory_mib else ways_to_need_less(least)
         mistakes.require(
             memory_mib >= least_memory,
             "memory_limit_mib",
             memory_mib,
             f"must be at least {least_memory} MiB ({'memory_size_mib' if self.memory_mib else least.memory_sum()})",
-            f"give the task definition more memory, {ways_to_need_less(least)}",
+            fix_for_size("give the task definition more memory", less_memory),
         )
         least_gib = math.ceil((self.temp_bytes or least.payload_temp) / GIB) + IMAGE_GIB
+        less_storage = "lower ephemeral_storage" if self.temp_bytes else ways_to_need_less(least, storage=True)
         mistakes.require(
             storage_gib >= least_gib,
             "ephemeral_storage_gib",
             storage_gib,
             f"must be at least {least_gib} GiB ({IMAGE_GIB} GiB for the image + "
             f"{'ephemeral_storage' if self.temp_bytes else least.temp_sum()}), and Fargate has {MAX_STORAGE_GIB}",
-            f"leave it out of the task definition, {ways_to_need_less(least)}",
+            fix_for_size("leave it out of the task definition", less_storage),
         )
         memory = self.memory_mib or memory_mib
         temp = (self.temp_bytes or (storage_gib - IMAGE_GIB) * GIB) // MIB

@@ -124,10 +124,22 @@ class Sizing:
         return refusals
 
 
-def ways_to_need_less(sizing: Sizing, argument: str = "max_payload") -> str:
-    """Return the fix for a size that doesn't fit. ``argument`` is the name to use for the largest payload."""
-    factors = f"{argument}, concurrent_records," if sizing.concurrent_records > 1 else argument
-    return f"lower {factors} or expansion_factor, or use payload_access='stream'"
+def ways_to_need_less(sizing: Sizing, argument: str = "max_payload", *, storage: bool = False) -> str:
+    """Return the ways to need less memory, or less storage, or an empty string if there are none.
+
+    ``argument`` is the name to use for the largest payload.
+    """
+    is_concurrent = sizing.concurrent_records > 1
+    if sizing.access == ("file" if storage else "memory"):
+        factors = f"{argument}, concurrent_records," if is_concurrent else argument
+        return f"lower {factors} or expansion_factor, or use payload_access='stream'"
+    has_streams = not storage and sizing.access != "none"
+    return "lower concurrent_records" if has_streams and is_concurrent else ""
+
+
+def fix_for_size(resize: str, need_less: str) -> str:
+    """Join the advice to change a size with the ways to need less, if there are any."""
+    return f"{resize}. To need less, {need_less}" if need_less else resize
 
 
 def _mib(size: int) -> int:
