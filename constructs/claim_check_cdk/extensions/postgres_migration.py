@@ -101,7 +101,7 @@ class PostgresMigration(Construct):
             "owner",
             f"database {owner.database_name}",
             f"must be the same database as store, {store.database_name}",
-            "pass the same database_name to both",
+            "give owner the same database_name as store",
         )
         mistakes.raise_all()
 

@@ -264,7 +264,8 @@ class RetainedForQueues(Construct):
         if self._given < self._longest_given():
             yield (
                 f"{self._argument} = {format_seconds(self._given)}, but another construct asks to keep the same data "
-                f"for {format_seconds(self._longest_given())}, and the shorter time wins. Fix: pass it only once."
+                f"for {format_seconds(self._longest_given())}, and the shorter time wins. Fix: pass it only once, "
+                "with the longer time."
             )
 
     def _check_final_retention(self, templates: Templates) -> Iterator[Finding]:

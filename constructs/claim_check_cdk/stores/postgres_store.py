@@ -235,7 +235,8 @@ class PostgresStore:
             "user",
             user,
             "has no effect when database is a secret",
-            "leave it out, or pass the cluster, instance or proxy instead of the secret",
+            "pass the cluster, instance or proxy instead of the secret, or leave user out to connect as the secret's "
+            "user",
         )
         mistakes.require(
             self._user is not None or (self._secret is not None and not is_dsql),
@@ -256,7 +257,8 @@ class PostgresStore:
             "user",
             user,
             "connects with an IAM token, which the database does not accept",
-            "pass iam_authentication=True to the cluster, or iam_auth=True to the proxy",
+            "pass a user's secret instead, or pass iam_authentication=True to the cluster. For a proxy, pass "
+            "iam_auth=True, which locks out its clients that use a password",
         )
         mistakes.raise_all()
 
@@ -268,22 +270,25 @@ class PostgresStore:
         if self._user and not self.database_name:
             text = (
                 "This app doesn't know which database to use on this server, so functions connect to the database "
-                f"'{self._user}', which is named after their user. Fix: pass database_name to PostgresStore."
+                f"'{self._user}', which is named after their user."
             )
         elif self._user and self._user != self.database_name:
             text = (
                 f"Functions connect to the database '{self.database_name}'. With version 0.2 they connected to "
-                f"'{self._user}', which has a different inbox. Fix: pass database_name to PostgresStore."
+                f"'{self._user}', which has a different inbox."
             )
         elif self._secret is not None and self.database_name and not rds_servers.is_attached(self._secret, target):
             text = (
                 f"Unless their secret has a dbname, functions connect to the database '{self.database_name}'. With "
-                "version 0.2 they connected to the one named after their user, which has a different inbox. Fix: "
-                "pass database_name to PostgresStore."
+                "version 0.2 they connected to the one named after their user, which has a different inbox."
             )
         else:
             return
-        Annotations.of(self._database).add_warning_v2("claim-check:database-name", text)
+        fix = (
+            "pass database_name to PostgresStore. If a consumer is deployed, name the database that holds its inbox, "
+            "or it forgets its completed events"
+        )
+        Annotations.of(self._database).add_warning_v2("claim-check:database-name", f"{text} Fix: {fix}.")
 
     @property
     def _auth(self) -> str:

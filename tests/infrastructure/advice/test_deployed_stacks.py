@@ -1,0 +1,273 @@
+"""A deployed stack keeps its data when its owner makes the edit that an error, a warning, or a guide advises."""
+
+import json
+import re
+
+import pytest
+from aws_cdk import Duration, Stack
+from aws_cdk import aws_iam as iam
+from aws_cdk import aws_kms as kms
+from aws_cdk import aws_s3 as s3
+from aws_cdk import aws_sns as sns
+from aws_cdk.assertions import Template
+from constructs import Construct
+
+from claim_check.settings import ConsumerSettings
+from claim_check_cdk import (
+    ClaimCheckPipeline,
+    FifoOptions,
+    InboxTable,
+    InvalidSettingsError,
+    MessageQueue,
+    PayloadBucket,
+    RetentionTerms,
+    S3Ingest,
+    UploadApi,
+)
+from tests.support.fargate import add_worker, make_service
+from tests.support.templates import (
+    HANDLER,
+    PACKAGE,
+    STRICT,
+    cfn_at,
+    imported_vpc,
+    new_app,
+    new_stack,
+    only,
+    pipeline,
+    resources,
+    rules_of,
+    statements,
+    warnings_of,
+    without_function,
+)
+
+DAY = 86_400
+BUCKET = "AWS::S3::Bucket"
+TIMEOUT = Duration.minutes(3)
+KEEP_THE_ID = "fork.md#copy-one-construct"
+
+
+def stateful(stack):
+    """Return the properties of each queue, bucket, and table, by logical ID."""
+    template = Template.from_stack(stack)
+    types = ("AWS::SQS::Queue", BUCKET, "AWS::DynamoDB::Table")
+    return {name: properties for kind in types for name, properties in resources(template, kind).items()}
+
+
+def changes(before, after):
+    """Return the names of the properties that differ. Fail if a queue, bucket, or table has lost its logical ID."""
+    old = stateful(before)
+    new = stateful(after)
+    assert old.keys() <= new.keys()
+    return {key for name in old for key in old[name] | new[name] if old[name].get(key) != new[name].get(key)}
+
+
+def stand_in(stack):
+    return Construct(Construct(stack, "Default"), "Tested")
+
+
+def days_kept(stack):
+    """Return how many days payloads and inbox rows are kept."""
+    template = Template.from_stack(stack)
+    rules = {rule["Id"]: rule for rule in only(template, BUCKET)["LifecycleConfiguration"]["Rules"]}
+    variables = only(template, "AWS::Lambda::Function")["Environment"]["Variables"]
+    row_seconds = int(variables[ConsumerSettings.variable("inbox_ttl_seconds")])
+    return rules["expire-payloads"]["ExpirationInDays"], row_seconds // DAY
+
+
+@pytest.fixture(scope="module")
+def deployed():
+    return Stack.of(pipeline(new_stack()))
+
+
+def test_a_second_subscriber_reads_the_deployed_bucket_with_its_key():
+    def first_subscriber():
+        stack = new_stack(**STRICT)
+        topic = sns.Topic(stack, "Events")
+        first = without_function(stack, "First", encryption_key=kms.Key(stack, "Key"))
+        first.subscribe(topic)
+        return stack, first, topic
+
+    before, _, _ = first_subscriber()
+    mistaken, _, topic = first_subscriber()
+    with pytest.raises(InvalidSettingsError, match=r"Fix: pass bucket=first_pipeline\.bucket"):
+        pipeline(mistaken).subscribe(topic)
+
+    after, first, topic = first_subscriber()
+    pipeline(after, bucket=first.bucket).subscribe(topic)
+
+    assert changes(before, after) == set()
+    assert rules_of(after) == set()
+    granted = statements(only(Template.from_stack(after), "AWS::IAM::Policy"))
+    key_arn = after.resolve(first.bucket.bucket.encryption_key.key_arn)
+    assert any("kms:Decrypt" in one["Action"] and one["Resource"] == key_arn for one in granted)
+
+
+def test_an_audit_term_keeps_data_longer_in_the_deployed_bucket_and_inbox(deployed):
+    advice = "retention_terms=RetentionTerms(audit="
+    mistaken = new_stack()
+    tested = pipeline(mistaken)
+    tested.inbox.table.node.default_child.add_property_override("TimeToLiveSpecification.Enabled", "false")
+    tested.bucket.bucket.node.default_child.add_property_deletion_override("LifecycleConfiguration")
+    assert [advice in text for text in warnings_of(mistaken, "(row-retention|payload-expiry)")] == [True, True]
+    with pytest.raises(TypeError, match=re.escape(f"Fix: pass {advice}")):
+        pipeline(new_stack(), expiration=Duration.days(129))
+
+    after = new_stack(**STRICT)
+    pipeline(after, retention_terms=RetentionTerms(audit=Duration.days(90)))
+
+    assert changes(deployed, after) == {"LifecycleConfiguration"}
+    assert days_kept(after) == tuple(days + 90 for days in days_kept(deployed))
+
+
+def test_constructs_with_exact_times_can_take_over_the_deployed_bucket_and_inbox(deployed):
+    after = new_stack(**STRICT)
+    parts = stand_in(after)
+    year = Duration.days(365)
+    pipeline(
+        after,
+        bucket=PayloadBucket(parts, "Bucket", expiration=year),
+        inbox=InboxTable(parts, "Inbox", time_to_live=year),
+    )
+
+    assert changes(deployed, after) == {"LifecycleConfiguration"}
+    assert days_kept(after) == (365, 365)
+
+
+def test_versioning_and_a_receive_count_can_be_set_on_the_deployed_resources(deployed):
+    mistaken = new_stack()
+    tested = pipeline(mistaken)
+    cfn_at(tested, "Bucket/Bucket").add_property_override("VersioningConfiguration.Status", "Enabled")
+    cfn_at(tested, "Queue/Queue").add_property_override("RedrivePolicy.maxReceiveCount", 200)
+    assert [KEEP_THE_ID in text for text in warnings_of(mistaken, "(versioning|receive-count)")] == [True, True]
+
+    after = new_stack(**STRICT)
+    parts = stand_in(after)
+    queue = MessageQueue(parts, "Queue", function_timeout=TIMEOUT, max_receive_count=200)
+    pipeline(after, queue=queue, bucket=PayloadBucket(parts, "Bucket", versioned=True))
+
+    assert changes(deployed, after) == {"LifecycleConfiguration", "RedrivePolicy", "VersioningConfiguration"}
+    assert days_kept(after) == days_kept(deployed)
+
+
+def test_uploads_get_longer_to_confirm_in_the_deployed_bucket(deployed):
+    mistaken = new_stack()
+    with pytest.raises(InvalidSettingsError, match=KEEP_THE_ID):
+        UploadApi(mistaken, "Uploads", pipeline=pipeline(mistaken), confirm_within=Duration.days(10))
+
+    after = new_stack(**STRICT)
+    bucket = PayloadBucket(stand_in(after), "Bucket", unconfirmed_expiration=Duration.days(11))
+    UploadApi(after, "Uploads", pipeline=pipeline(after, bucket=bucket), confirm_within=Duration.days(10))
+
+    assert changes(deployed, after) == {"LifecycleConfiguration"}
+
+
+def test_an_ingest_watches_another_stacks_unnamed_bucket_without_replacing_it():
+    def data_bucket():
+        return s3.Bucket(Stack(new_app(**STRICT), "Data"), "Files")
+
+    def watch(bucket, *, stack=None, **options):
+        stack = stack or Stack(bucket.node.root, "Mirror")
+        S3Ingest(
+            stack,
+            "Ingest",
+            bucket=bucket,
+            apply_put=HANDLER,
+            apply_delete=HANDLER,
+            handler_package=PACKAGE,
+            reconcile=False,
+            **options,
+        )
+        return bucket.stack
+
+    before = data_bucket().stack
+    with pytest.raises(InvalidSettingsError, match=r"Fix: set through='eventbridge'.* in the bucket's stack"):
+        watch(data_bucket())
+
+    assert changes(before, watch(data_bucket(), through="eventbridge")) == {"NotificationConfiguration"}
+    bucket = data_bucket()
+    assert changes(before, watch(bucket, stack=bucket.stack)) == {"NotificationConfiguration"}
+
+
+def forked(retry_for, *, scope=stand_in, **queue_options):
+    stack = new_stack(**STRICT)
+    queue = MessageQueue(scope(stack), "Queue", function_timeout=TIMEOUT, **queue_options)
+    pipeline(stack, queue=queue, retry_for=retry_for)
+    return stack
+
+
+@pytest.mark.parametrize(
+    "hours, moved",
+    [
+        (24, {}),
+        (24, {"dead_letter_retention": Duration.days(7)}),
+        (1, {"fifo": FifoOptions(on_poison="dead-letter")}),
+        (1, {"fifo": FifoOptions(on_poison="block")}),
+    ],
+    ids=["standard", "short DLQ", "FIFO", "blocking"],
+)
+def test_a_forked_queue_keeps_the_deployed_retention_with_the_advised_value(hours, moved):
+    retry_for = Duration.hours(hours)
+    before = new_stack()
+    count = pipeline(before, retry_for=retry_for, **moved).queue.max_receive_count
+    mistaken = forked(retry_for, max_receive_count=count, **moved)
+    assert "MessageRetentionPeriod" in changes(before, mistaken)
+    (warning,) = warnings_of(mistaken, "shorter-retention")
+    (seconds,) = re.findall(r"retention=Duration\.seconds\((\d+)\)", warning)
+
+    after = forked(retry_for, max_receive_count=count, retention=Duration.seconds(int(seconds)), **moved)
+
+    assert changes(before, after) == set()
+    assert days_kept(after) == days_kept(before)
+    assert rules_of(after) == set()
+
+
+@pytest.mark.parametrize(
+    "hours, options",
+    [(1, {}), (24, {"retention": Duration.days(5)}), (24, {"scope": lambda stack: stack})],
+    ids=["same default", "chosen retention", "no fork"],
+)
+def test_a_queue_that_loses_no_default_retention_gets_no_warning(hours, options):
+    assert rules_of(forked(Duration.hours(hours), max_receive_count=1000, **options)) == set()
+
+
+def test_a_worker_takes_over_from_a_function_with_the_deployed_retention():
+    options = {"retry_for": Duration.hours(1), "timeout": Duration.minutes(15)}
+
+    def with_worker(make_pipeline, **more):
+        stack = new_stack()
+        add_worker(make_pipeline(stack, **options, **more), make_service(stack, vpc=imported_vpc(stack)))
+        return stack
+
+    before = new_stack()
+    seconds = pipeline(before, **options).queue.retention_plan().source
+    with pytest.raises(InvalidSettingsError, match="pass the deployed value as retention"):
+        with_worker(pipeline)
+    assert "MessageRetentionPeriod" in changes(before, with_worker(without_function))
+
+    assert changes(before, with_worker(without_function, retention=Duration.seconds(seconds))) == {"RedrivePolicy"}
+
+
+def test_alarms_and_a_partner_share_the_topics_deployed_policy():
+    def with_policy(*principals):
+        stack = new_stack()
+        topic = sns.Topic(stack, "Pages")
+        statement = iam.PolicyStatement(
+            actions=["sns:Publish"], resources=[topic.topic_arn], principals=list(principals)
+        )
+        sns.TopicPolicy(stack, "Senders", topics=[topic]).document.add_statements(statement)
+        ClaimCheckPipeline(stack, "Tested", alarm_topic=topic)
+        return stack
+
+    partner = iam.AccountPrincipal("111122223333")
+    before = with_policy(partner)
+    (warning,) = warnings_of(before, "permissions")
+    (service,) = re.findall(r"Fix: allow (\S+) to call sns:Publish in that policy\.", warning)
+
+    after = with_policy(partner, iam.ServicePrincipal(service))
+
+    policies = resources(Template.from_stack(after), "AWS::SNS::TopicPolicy")
+    assert policies.keys() == resources(Template.from_stack(before), "AWS::SNS::TopicPolicy").keys()
+    assert all(sender in json.dumps(policies) for sender in ("111122223333", "cloudwatch.amazonaws.com"))
+    assert rules_of(after) == set()
