@@ -173,3 +173,42 @@ def test_following_the_advice_about_a_rollback_keeps_a_refused_debit_out(consume
 
     assert "raise an exception there" in consume(before)[1]
     assert consume(as_advised) == (99, None)
+
+
+def commit_and_wrap_the_error(tx):
+    try:
+        tx.connection.commit()
+    except ValueError as error:
+        raise RuntimeError from error
+
+
+@pytest.mark.parametrize(
+    "commit",
+    [lambda tx: tx.connection.commit(), lambda tx: tx.connection.execute("COMMIT"), commit_and_wrap_the_error],
+    ids=["call", "statement", "wrapped"],
+)
+def test_a_commit_in_a_block_fails_the_attempt_even_if_its_error_is_caught(consume, commit):
+    def steps(tx):
+        with suppress(Exception), tx.connection:
+            debit(tx.connection)
+            commit(tx)
+
+    balance, error = consume(steps)
+    assert balance == 100
+    assert "leave out commit()" in error
+
+
+def test_a_rollback_after_a_failed_block_does_not_lose_the_earlier_blocks(consume):
+    def steps(tx, *, rolls_back):
+        for amount in (10, 500, 1):
+            try:
+                with tx.connection:
+                    debit(tx.connection, amount)
+            except psycopg.IntegrityError:
+                if rolls_back:
+                    tx.connection.rollback()
+
+    balance, error = consume(lambda tx: steps(tx, rolls_back=True))
+    assert balance == 100
+    assert "leave out the rollback" in error
+    assert consume(lambda tx: steps(tx, rolls_back=False)) == (89, None)
