@@ -7,6 +7,7 @@ import pytest
 
 from claim_check import Event, RetryLater
 from claim_check.testing import run, run_batch, run_ingest
+from claim_check.testing.faults import Crash
 from tests.support.harness import DOCUMENTS, Fakes, documents
 from tests.support.recorded_spans import recorded
 from tests.support.worker_world import make_worker
@@ -64,6 +65,22 @@ def test_waiting_does_not_start_the_clock_of_retry_for(consume):
     consume(world, raising(wait(3600), wait(3600), KeyError, KeyError), max_attempts=1, retry_for_seconds=600)
     assert world.effects(sent) == 1
     assert world.telemetry.counts["FailingForSeconds"] < 60
+
+
+@pytest.mark.parametrize("one_message", [True, False])
+def test_crashes_after_a_wait_get_the_whole_of_retry_for(one_message):
+    world = Fakes()
+    sent = world.send()
+    handler = raising(wait(7200), Crash, Crash, KeyError, KeyError)
+
+    def consumer():
+        return world.consumer(handler, one_message=one_message, max_attempts=3, retry_for_seconds=3600)
+
+    for _ in range(2):
+        with pytest.raises(Crash):
+            world.settle(consumer)
+    world.settle(consumer)
+    assert (world.effects(sent), world.dead_lettered()) == (1, [])
 
 
 @pytest.mark.parametrize("dead_letter", [True, False])
