@@ -40,7 +40,7 @@ def publish(tmp_path_factory):
     def run(scenario):
         command = ["node", DRIVER, ROOT / ".build" / "typescript", scenario]
         done = subprocess.run(
-            command, cwd=folder, env=variables, capture_output=True, text=True, timeout=120, check=False
+            command, cwd=folder, env=variables, capture_output=True, text=True, timeout=240, check=False
         )
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)

@@ -13,8 +13,9 @@ const [built, scenario] = process.argv.slice(2);
 const { Producer } = await import(pathToFileURL(`${built}/dist/producer.js`));
 const MIB = 1024 ** 2;
 
-// Timers and socket timeouts run five times as fast as real time.
-const SPEED = 5;
+// Scenarios that wait for a timeout run five times as fast as real time. The others can't, because a busy machine's
+// stall of a few seconds would then look like a silent connection.
+const SPEED = scenario.startsWith("silent") ? 5 : 1;
 const setRealTimeout = globalThis.setTimeout;
 const setSocketTimeout = Socket.prototype.setTimeout;
 globalThis.setTimeout = (callback, delay, ...rest) => setRealTimeout(callback, delay / SPEED, ...rest);
