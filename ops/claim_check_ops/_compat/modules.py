@@ -1,8 +1,9 @@
-"""Keeps the old paths of the CLI's moved modules importable."""
+"""Keeps the old paths of the CLI's moved modules and names importable."""
 
 from __future__ import annotations
 
 import sys
+from importlib import import_module
 from importlib.machinery import ModuleSpec
 from typing import Final
 
@@ -51,6 +52,38 @@ MOVED_MODULES: Final = {
     "terminal": "shell.terminal",
     "wheel": "init_wheel",
 }
+
+MOVED_NAMES: Final = {
+    "discovery.deployments.BY_HAND": "discovery.reconciler_lookup",
+    "discovery.deployments.DEFAULT_BEFORE_SEND_SECONDS": "discovery.producer_lookup",
+    "discovery.deployments.Deployment": "discovery.inventory",
+    "discovery.deployments.producer_output": "discovery.producer_lookup",
+    "discovery.deployments.producer_settings": "discovery.producer_lookup",
+    "discovery.deployments.reconciler_settings": "discovery.reconciler_lookup",
+    "dlq.views.Groups": "dlq.listing",
+    "dlq.views.REDRIVE_NEEDS_A_CHANGE": "dlq.listing_views",
+    "dlq.views.dry_run": "dlq.redrive_views",
+    "dlq.views.estimate": "dlq.redrive_views",
+    "dlq.views.file_is_at_fault": "dlq.listing_views",
+    "dlq.views.group_facts": "dlq.listing_views",
+    "dlq.views.group_lines": "dlq.listing_views",
+    "dlq.views.load_advice": "dlq.listing",
+    "dlq.views.plan": "dlq.redrive_views",
+    "dlq.views.plan_table": "dlq.redrive_views",
+    "dlq.views.report_lines": "dlq.redrive_views",
+    "dlq.views.stayed_table": "dlq.redrive_views",
+    "dlq.views.suggests_replace": "dlq.listing",
+    "dlq.views.with_checked_payloads": "dlq.listing",
+}
+"""The module that now has each name. The old module must end with ``forward(__name__, moved_name)``."""
+
+
+def moved_name(module: str, name: str) -> object:
+    """Return a name that has moved out of a module."""
+    new_path = MOVED_NAMES.get(f"{module}.{name}".removeprefix(f"{_PACKAGE}."))
+    if new_path is None:
+        raise AttributeError(f"module {module!r} has no attribute {name!r}")
+    return getattr(import_module(f"{_PACKAGE}.{new_path}"), name)
 
 
 def install() -> None:

@@ -17,7 +17,7 @@ from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Claim, encode
 from claim_check.runtime import Runtime
 from claim_check.tables import InboxState
-from claim_check_ops.dlq import views
+from claim_check_ops.dlq import listing, listing_views, redrive_views, views
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import Sample
@@ -236,7 +236,7 @@ def test_malformed_dead_lettered_attribute_is_ignored(world: DlqWorld, name: str
 
 
 def listed(world: DlqWorld, now: float) -> list[dict[str, Any]]:
-    groups = views.Groups(replace(world.dlq(), runtime=Runtime(now=lambda: now)))
+    groups = listing.Groups(replace(world.dlq(), runtime=Runtime(now=lambda: now)))
     assert world.dlq().sample(keep=groups.add).messages == []
     return list(groups.documents(lambda *words: " ".join(words)))
 
@@ -268,7 +268,7 @@ def test_dead_letters_are_grouped_by_error_across_tenants_and_selectable_by_grou
     groups = listed(world, world.clock.now())
     assert [(one["messages"], one["tenants"], one["canBeSentBack"]) for one in groups] == [(8, 8, "yes"), (1, 1, "yes")]
     assert groups[1]["error"].startswith("builtins.KeyError at test_sampling.py:")
-    lines = list(views.group_lines(groups[0]))
+    lines = list(listing_views.group_lines(groups[0]))
     assert len(lines) == 4
     assert "8 tenants (t-0, t-1, t-2, …)" in lines[1]
     option = groups[1]["next"].split()[-1]
@@ -371,11 +371,11 @@ def test_redrive_plan_reports_destinations_and_estimated_duration(world: DlqWorl
     world.lose_payload(world.dead(21)[0])
     dlq = world.dlq()
     planned = RedrivePlanner(dlq).plan(dlq.sample().messages)
-    document = views.plan(planned, Limit(rate=2.0))
-    table = printed(views.plan_table(document))
+    document = redrive_views.plan(planned, Limit(rate=2.0))
+    table = printed(redrive_views.plan_table(document))
     assert "redrive" in table
     assert "MissingPayload" in table
-    assert views.estimate(document).endswith("At 2 per second, that takes at least 10 s.")
-    limited = views.plan(planned, Limit(rate=2.0, bytes_per_second=10.0))
+    assert redrive_views.estimate(document).endswith("At 2 per second, that takes at least 10 s.")
+    limited = redrive_views.plan(planned, Limit(rate=2.0, bytes_per_second=10.0))
     assert limited["messages"] == 20
     assert limited["seconds"] == limited["payloadBytes"] / 10

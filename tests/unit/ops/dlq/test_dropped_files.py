@@ -9,7 +9,7 @@ from claim_check import ForeignMessages
 from claim_check.foreign.drops import claim_of, event_of
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import encode
-from claim_check_ops.dlq import views
+from claim_check_ops.dlq import listing, listing_views
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.events.selection import Selection
@@ -73,9 +73,9 @@ def test_a_rejected_file_outside_every_location_does_not_fail_an_erasure(world):
 def test_list_reveals_at_most_ten_file_names_for_each_group(world, count):
     for number in range(count):
         world.receive(notification(world.drop(f"acme/{number}")), handler=broken, max_attempts=1)
-    groups = views.Groups(world.dlq(), reveal=True)
+    groups = listing.Groups(world.dlq(), reveal=True)
     for message in world.dlq().sample().messages * 2:
         groups.add(message)
     (group,) = groups.documents(lambda *_: "")
-    printed = "\n".join(views.group_lines(group))
+    printed = "\n".join(listing_views.group_lines(group))
     assert (printed.count(f"File: s3://{DROPS}/acme/"), "more files" in printed) == (10, count > 10)

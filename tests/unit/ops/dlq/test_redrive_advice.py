@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from claim_check_ops.dlq import views
+from claim_check_ops.dlq import redrive_views
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.report import Report
 from tests.support.dlq_command import Command
@@ -30,5 +30,5 @@ def test_a_message_without_a_group_is_not_blamed_on_its_source_queue():
 
 def test_a_rerun_does_not_suggest_a_source_queue():
     report = Report(run="1", other_queues=Counter(former=1))
-    assert "--source-queue" in views.report_lines(report)[-1]
-    assert views.report_lines(report, "rerun")[-1].endswith("former (1).")
+    assert "--source-queue" in redrive_views.report_lines(report)[-1]
+    assert redrive_views.report_lines(report, "rerun")[-1].endswith("former (1).")
