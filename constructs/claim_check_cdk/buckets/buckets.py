@@ -25,6 +25,13 @@ from claim_check_cdk.rules.findings import check_final_template
 class AccessLogBucket(Construct):
     """A bucket that receives server access logs from other buckets.
 
+    ::
+
+        logs = AccessLogBucket(stack, "AccessLogs").bucket
+        pipeline = ClaimCheckPipeline(
+            stack, "Sales", handler="sales.handler:handle", handler_package="sales", access_logs_bucket=logs
+        )
+
     The log bucket blocks public access and requires TLS. It uses S3 managed keys, the only kind that the logging
     service can use without a grant. Each source bucket adds a statement to the log bucket's policy, so no ACLs are
     needed.

@@ -182,6 +182,13 @@ def _check_buckets(mistakes: Mistakes, foreign: ForeignMessages) -> None:
 class ExtendedClientBucket(RetainedForQueues):
     """A bucket for the payloads that Amazon's SQS and SNS Extended Clients offload.
 
+    ::
+
+        senders = ExtendedClientBucket(stack, "Senders")
+        senders.grant_put(role)
+        foreign = ForeignMessages(tenant_id="acme", event_type="Sale", buckets=[senders], allow_unverified=True)
+        ClaimCheckPipeline(stack, "Sales", handler="sales.handler:handle", handler_package="sales", foreign=foreign)
+
     These clients write unconditionally, under random keys, which a `PayloadBucket` doesn't allow. Like a
     `PayloadBucket`, this bucket is encrypted, blocks public access, and requires TLS. Its expiration is computed from
     the queues that you pass to `retain_for`, and it's retained when you remove it from the stack.

@@ -18,6 +18,12 @@ from claim_check_cdk.stores.tables import make_table
 class LedgerTable(RetainedTable):
     """The DynamoDB table in which an ingest records the last event that it applied to each object.
 
+    ::
+
+        ledger = LedgerTable(stack, "Ledger")
+        ledger.retain_for(queue)
+        ledger.grant_ingester(role)
+
     There is one row for each bucket and key, kept for as long as the object exists. When the object is deleted, its row
     becomes a tombstone, which is kept until none of the object's events can be delivered or redriven. The tombstone's
     retention is computed from the queues that you pass to `retain_for`.

@@ -34,6 +34,11 @@ A new database or proxy can reject connections for several minutes. The trigger'
 class PostgresMigration(Construct):
     """Creates and updates the library's PostgreSQL tables when you deploy.
 
+    ::
+
+        store = PostgresStore(cluster)
+        PostgresMigration(stack, "Migration", store=store)
+
     It runs ``claim-check db migrate`` on the first deployment, and again whenever you deploy a new version of the
     library. Your app's functions that use the database are created or updated afterward. If the migration fails, so
     does the deployment.

@@ -120,6 +120,11 @@ class WebhookPipelineOptions(TypedDict, total=False):
 class WebhookDelivery(Construct):
     """Delivers each event to the HTTPS endpoints that are registered for its tenant.
 
+    ::
+
+        webhooks = WebhookDelivery(stack, "Webhooks", alarm_topic=topic)
+        webhooks.pipeline.grant_publish(role)
+
     Each endpoint has its own retries and its own circuit breaker. Events that an endpoint never accepts go to the
     dead-letter queue. Register endpoints with ``claim-check webhooks add``.
 

@@ -38,6 +38,12 @@ _MAX_CONNECTIONS: Final = 100
 class PostgresStore:
     """A PostgreSQL database for inbox and outbox rows, so that they commit in the same transaction as your data.
 
+    ::
+
+        store = PostgresStore(cluster)
+        PostgresMigration(stack, "Migration", store=store)
+        ClaimCheckPipeline(stack, "Sales", handler="sales.handler:handle", handler_package="sales", store=store)
+
     Several pipelines and outboxes can share one store. Their functions run in its VPC and get permission to connect.
     Create its tables with `PostgresMigration` or ``claim-check db migrate``.
 
