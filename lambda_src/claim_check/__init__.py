@@ -88,8 +88,9 @@ if TYPE_CHECKING:
         UploadRefused,
     )
     from claim_check.handlers import lambda_handler
-    from claim_check.messages.envelope import Claim, Envelope, Inline, UnverifiedClaim, UnverifiedInline
+    from claim_check.messages.envelope import Envelope
     from claim_check.messages.event import Event
+    from claim_check.messages.payload_kinds import Claim, Inline, UnverifiedClaim, UnverifiedInline
     from claim_check.payloads.file_format import FileFormat
     from claim_check.payloads.store import PayloadStore
     from claim_check.payloads.verified_stream import VerifiedStream
@@ -155,7 +156,8 @@ _NAMES_BY_MODULE: Final = {
     "consume.router": "Router",
     "dynamodb.transaction": "Condition Table Transaction",
     "handlers": "lambda_handler",
-    "messages.envelope": "Claim Envelope Inline UnverifiedClaim UnverifiedInline",
+    "messages.envelope": "Envelope",
+    "messages.payload_kinds": "Claim Inline UnverifiedClaim UnverifiedInline",
     "messages.event": "Event",
     "payloads.file_format": "FileFormat",
     "payloads.store": "PayloadStore",

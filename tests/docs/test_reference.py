@@ -18,7 +18,7 @@ from claim_check.dead_letters.messages import redriven_copy
 from claim_check.foreign import extended_client
 from claim_check.ingest.ledger import LedgerRow
 from claim_check.messages.delivery import Delivery
-from claim_check.messages.envelope import decode, encode
+from claim_check.messages.envelope_codec import decode, encode
 from claim_check.metrics import Metric
 from claim_check.tables import InboxState, LedgerState, OutboxState
 from tests.support.dead_letters import dead_letter_copy

@@ -25,7 +25,7 @@ from claim_check.errors import (
     PublishError,
     Unavailable,
 )
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.publish.producer import Producer, Unpublished
 from claim_check.testing.faults import Crash, When

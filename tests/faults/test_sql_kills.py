@@ -13,7 +13,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from claim_check.limits import DAY_SECONDS
-from claim_check.messages.envelope import Envelope, Inline, encode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import encode
+from claim_check.messages.payload_kinds import Inline
 from claim_check.settings import ConsumerSettings
 from claim_check.sql import Database
 from claim_check_ops.local import EmbeddedAws

@@ -14,7 +14,8 @@ import pytest
 
 from claim_check.errors import Unavailable
 from claim_check.limits import UNCONFIRMED_SECONDS, UPLOAD_CONFIRM_SECONDS
-from claim_check.messages.envelope import Claim, decode
+from claim_check.messages.envelope_codec import decode
+from claim_check.messages.payload_kinds import Claim
 from claim_check.object_keys import TAG_STATE
 from claim_check.payloads.objects import UploadStore
 from claim_check.testing.faults import Crash, When

@@ -2,7 +2,7 @@
 
 from aws_cdk import Duration
 
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.outbox import Outbox as StagingOutbox
 from claim_check_cdk import FifoOptions, Outbox
 from tests.support.simulation.shop import HANDLER_PACKAGE, Broken, event, inline, pipeline

@@ -25,7 +25,8 @@ from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
 from claim_check.errors import ClaimCheckError
 from claim_check.foreign.extended_client import POINTER_CLASS
-from claim_check.messages.envelope import Envelope, encode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import encode
 from claim_check.runtime import Runtime
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check_examples.evidence import EVIDENCE_FILED

@@ -24,7 +24,7 @@ from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
 from claim_check.foreign.extended_client import POINTER_CLASS
-from claim_check.messages.envelope import encode
+from claim_check.messages.envelope_codec import encode
 from claim_check.object_keys import object_key
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.tables import PARTITION_KEY, inbox_key

@@ -18,7 +18,7 @@ from claim_check.aws.session import Clients
 from claim_check.aws.wiring import consumer
 from claim_check.errors import ErrorCode
 from claim_check.messages.delivery import Delivery
-from claim_check.messages.envelope import encode
+from claim_check.messages.envelope_codec import encode
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check.object_keys import object_key
 from claim_check.runtime import Runtime

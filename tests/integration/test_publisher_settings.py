@@ -6,7 +6,8 @@ import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_s3 as s3
 
-from claim_check.messages.envelope import Claim, Inline, decode
+from claim_check.messages.envelope_codec import decode
+from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check_cdk import ClaimCheckPipeline, WebhookDelivery
 from claim_check_ops.shell.aws import event_source_mappings
 from tests.incidents.conftest import CODE

@@ -21,7 +21,8 @@ from claim_check import Claim, Event, Inline, PayloadConflict, Published, handle
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
-from claim_check.messages import envelope
+from claim_check.messages import envelope_codec
+from claim_check.messages.envelope import Envelope
 from claim_check.payloads.verified_stream import VerifiedStream
 from claim_check.publish.producer import Producer
 from claim_check.runtime import Runtime
@@ -43,10 +44,10 @@ class RecordedProducer:
     producer: Producer
     requests: Counter[str]
 
-    def received(self) -> list[envelope.Envelope]:
-        found: list[envelope.Envelope] = []
+    def received(self) -> list[Envelope]:
+        found: list[Envelope] = []
         while messages := self.aws.sqs.receive_message(QueueUrl=self.queue_url, MaxNumberOfMessages=10).get("Messages"):
-            found += [envelope.decode(message["Body"]) for message in messages]
+            found += [envelope_codec.decode(message["Body"]) for message in messages]
         return found
 
 

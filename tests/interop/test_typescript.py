@@ -14,7 +14,7 @@ from botocore import xform_name
 
 from claim_check import Claim, Event, InvalidEvent, wire_format
 from claim_check.aws import wiring
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from tests.support.fakes.telemetry import RecordedTelemetry

@@ -22,7 +22,7 @@ from claim_check import Event, InvalidEvent, InvalidSetting, Producer, UploadRef
 from claim_check._compat import arguments, members, names
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.ingest import S3Ingester
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.metrics import Metric
 from claim_check.outbox import Outbox
 from claim_check.outbox.sweep import Swept

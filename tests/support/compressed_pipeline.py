@@ -10,7 +10,7 @@ from claim_check import Event, Message
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.consume.processor import Handler
-from claim_check.messages.envelope import Claim
+from claim_check.messages.payload_kinds import Claim
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check_ops.local import EmbeddedAws

@@ -22,8 +22,9 @@ from claim_check.errors import (
     PublishError,
     Unavailable,
 )
-from claim_check.messages.envelope import Claim, decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
+from claim_check.messages.payload_kinds import Claim
 from claim_check.object_keys import METADATA_SHA256
 from claim_check.payloads.objects import WriteConflict
 from claim_check.payloads.writer import PayloadWriter

@@ -16,7 +16,7 @@ from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
-from claim_check.messages.envelope import Claim
+from claim_check.messages.payload_kinds import Claim
 from claim_check.settings import ConsumerSettings, ForeignMessages
 from claim_check.testing.clock import ManualClock
 from claim_check_ops.dlq.pace import Limit

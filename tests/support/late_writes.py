@@ -12,7 +12,7 @@ from itertools import count
 from typing import Any, TypeAlias
 
 from claim_check.consume.inbox import Guard, InboxRow, Lease
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.testing.faults import Crash, When
 from claim_check.testing.inbox import InMemoryInbox
 from tests.support.crash_points import LOAD_ITEMS, Run, Store, finish, loader, start

@@ -10,7 +10,8 @@ from typing import Any
 
 from claim_check.errors import PermanentError
 from claim_check.messages.delivery import from_lambda
-from claim_check.messages.envelope import Envelope, decode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import decode
 from tests.support.harness import DOCUMENTS, Fakes
 
 JUNK: list[Any] = [

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from claim_check.errors import Unavailable
 from claim_check.messages.delivery import SendResult
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.outbox import Outbox
 from claim_check.outbox.relay import PARALLEL, Relay
 from claim_check.outbox.sweep import Sweep

@@ -10,7 +10,8 @@ from typing import Any
 from claim_check import object_keys, tables
 from claim_check.dynamodb.transaction import Table, Transaction
 from claim_check.messages.delivery import MessageQueue
-from claim_check.messages.envelope import Envelope, decode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.outbox import Outbox
 from claim_check.outbox.relay import Relay

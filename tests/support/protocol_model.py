@@ -43,7 +43,8 @@ from claim_check.consume.inbox.rows import Position
 from claim_check.dynamodb.transaction import TableWrite
 from claim_check.errors import ErrorCode, LostLease
 from claim_check.messages.delivery import Delivery
-from claim_check.messages.envelope import Envelope, Inline
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.payload_kinds import Inline
 from claim_check.tables import InboxState
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.inbox import InMemoryInbox

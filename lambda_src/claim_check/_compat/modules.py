@@ -10,7 +10,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Final
 
-from claim_check._compat.names import ENTRY_POINTS, MOVED_MODULES, OF_0_1, OF_0_2, Target
+from claim_check._compat.names import ENTRY_POINTS, MOVED_MODULES, OF_0_1, OF_0_2, SPLIT_MODULES, Target
 from claim_check._compat.warning import deprecated
 from claim_check._former import former_module, load, moved_module, refusals
 
@@ -22,9 +22,11 @@ def _short(module: str) -> str:
 
 
 def attribute(module: str, name: str) -> object:
-    """Return the object that a module's deprecated name refers to, and issue a warning."""
+    """Return the object that a module's deprecated name refers to, and warn unless it has only moved."""
     if module == "claim_check" and name in MOVED_MODULES:
         return import_module(f"{module}.{name}")
+    if moved := SPLIT_MODULES.get(_short(module), {}).get(name):
+        return pkgutil.resolve_name(f"claim_check.{moved.path}")
     target = _NAMES.get(_short(module), {}).get(name)
     if target is None and _short(module) == "contract" and not name.startswith("_"):
         raise ImportError(  # an import statement would hide an AttributeError's message

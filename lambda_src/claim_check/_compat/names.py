@@ -192,6 +192,23 @@ MOVED_MODULES: Final = {
 }
 """Top-level modules of release 0.3 and their new paths. Both paths give one module, so patches and pickles work."""
 
+SPLIT_MODULES: Final = {
+    "messages.envelope": {
+        **_moved("messages.json_fields", "INTEGER_MAX NOT_XML TEXT_MAX_LENGTH dump format_time parse_time"),
+        **_moved(
+            "messages.payload_kinds",
+            "BinaryInline Claim ComparedClaim Inline Payload PinnedClaim QuotedClaim UNCOMPRESSED_LENGTH "
+            "UnverifiedClaim UnverifiedInline compression_of inline_of is_compressed_reference required_etag",
+        ),
+        **_moved(
+            "messages.envelope_codec",
+            "QUOTED_SHA256 decode encode from_document header is_pinned_reference payload_document to_document "
+            "unknown_fields",
+        ),
+    },
+}
+"""The names that left a module when it was split. Like a moved module, they work without a warning."""
+
 ENTRY_POINTS: Final = {
     "handlers.archive": "dead_letters",
     "handlers.consumer": "consumer",

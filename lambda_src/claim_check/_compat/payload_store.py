@@ -7,7 +7,7 @@ from typing import Any
 
 from claim_check._compat.classes import become
 from claim_check._compat.warning import without_effect
-from claim_check.messages.envelope import Claim
+from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.decompression import holds_compressed, payload_body
 from claim_check.payloads.objects import OpenedObject
 from claim_check.payloads.source import PayloadSource

@@ -16,7 +16,9 @@ from claim_check.errors import (
     UnsupportedVersion,
     UntrustedReference,
 )
-from claim_check.messages.envelope import Claim, Envelope, Inline, PinnedClaim, UnverifiedClaim, decode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import decode
+from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim, UnverifiedClaim
 from claim_check.object_keys import parse_object_key
 from claim_check.runtime import Runtime
 

@@ -16,7 +16,7 @@ from claim_check.consume.dead_lettering import dropped_attributes
 from claim_check.consume.replacement import replacement_note
 from claim_check.consume.rerun import is_rerun
 from claim_check.messages.delivery import reason_attributes
-from claim_check.messages.envelope import unknown_fields
+from claim_check.messages.envelope_codec import unknown_fields
 from claim_check.wire_format import (
     ATTRIBUTE_CLAIM_CHECK,
     ATTRIBUTE_EVENT_TYPE,

@@ -17,7 +17,7 @@ from claim_check.consume.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED
 from claim_check.errors import PublishError, Unavailable
 from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_fifo, json_attributes, reason_attributes
-from claim_check.messages.envelope import format_time
+from claim_check.messages.json_fields import format_time
 from claim_check.wire_format import (
     ATTRIBUTE_DEAD_LETTERED,
     ATTRIBUTE_NODE_POINTER,

@@ -8,7 +8,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from claim_check.errors import PermanentError, UntrustedReference
-from claim_check.messages.envelope import ComparedClaim, Envelope, PinnedClaim, from_document, header
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import from_document, header
+from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery

@@ -13,17 +13,9 @@ from typing import Any, Final
 
 from claim_check.errors import InvalidEnvelope, InvalidSetting
 from claim_check.ingest.events import ObjectChange, ObjectKey
-from claim_check.messages.envelope import (
-    Claim,
-    Envelope,
-    Inline,
-    Payload,
-    PinnedClaim,
-    UnverifiedClaim,
-    UnverifiedInline,
-    from_document,
-    header,
-)
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import from_document, header
+from claim_check.messages.payload_kinds import Claim, Inline, Payload, PinnedClaim, UnverifiedClaim, UnverifiedInline
 from claim_check.settings import PayloadAccess
 
 MESSAGE_FILE: Final = "message.json"

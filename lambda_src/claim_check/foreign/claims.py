@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.errors import InvalidEnvelope, UnverifiedPayload
 from claim_check.foreign import spellings
 from claim_check.foreign.json_text import Fields
-from claim_check.messages.envelope import UNCOMPRESSED_LENGTH
+from claim_check.messages.payload_kinds import UNCOMPRESSED_LENGTH
 from claim_check.wire_format import GZIP
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading, takes_one_message
 from claim_check.foreign.drops import files_in
-from claim_check.messages.envelope import ComparedClaim
+from claim_check.messages.payload_kinds import ComparedClaim
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import HeldLease

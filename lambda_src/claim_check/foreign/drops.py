@@ -21,14 +21,9 @@ from claim_check.foreign.extended_client import is_marked, unwrapped
 from claim_check.ingest.events import ObjectEvent, OtherEvent
 from claim_check.ingest.notifications import TEST_EVENT, parse
 from claim_check.media_types import media_type_of
-from claim_check.messages.envelope import (
-    ComparedClaim,
-    Envelope,
-    PinnedClaim,
-    UnverifiedClaim,
-    from_document,
-    is_pinned_reference,
-)
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import from_document, is_pinned_reference
+from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim, UnverifiedClaim
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery

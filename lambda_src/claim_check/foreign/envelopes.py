@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.errors import InvalidEnvelope
 from claim_check.foreign import spellings
 from claim_check.foreign.extended_client import attribute_or_default
-from claim_check.messages.envelope import Envelope, from_document, is_compressed_reference
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import from_document
+from claim_check.messages.payload_kinds import is_compressed_reference
 from claim_check.settings import TENANT_PLACEHOLDER, ForeignMessages
 from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, COMPRESSED_ENVELOPE_VERSION, TEST_PREFIX
 

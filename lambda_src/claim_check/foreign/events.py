@@ -14,7 +14,8 @@ from claim_check.foreign.claims import event_id_in, read_claim, read_reference, 
 from claim_check.foreign.envelopes import QUOTED_TENANT
 from claim_check.foreign.extended_client import is_pointer, parsed
 from claim_check.foreign.json_text import Fields, member_text
-from claim_check.messages.envelope import QUOTED_SHA256, Inline, inline_of, payload_document
+from claim_check.messages.envelope_codec import QUOTED_SHA256, payload_document
+from claim_check.messages.payload_kinds import Inline, inline_of
 
 if TYPE_CHECKING:
     from claim_check.settings import ForeignMessages

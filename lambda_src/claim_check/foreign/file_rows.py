@@ -23,7 +23,8 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from claim_check import tables
 from claim_check.consume.inbox.rows import NEVER, linked_id, replaced_key
 from claim_check.foreign.drops import identity_of
-from claim_check.messages.envelope import PINNED_FINGERPRINT, ComparedClaim, PinnedClaim
+from claim_check.messages.envelope import PINNED_FINGERPRINT
+from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import Inbox, InboxRow

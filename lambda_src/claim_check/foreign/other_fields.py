@@ -12,7 +12,8 @@ from claim_check.foreign.claims import without_claim
 from claim_check.foreign.events import from_base64, is_cloud_event, is_eventbridge_event
 from claim_check.foreign.extended_client import POINTER_FIELDS, is_envelope, parsed, unwrapped
 from claim_check.foreign.json_text import BYTE_ORDER_MARK
-from claim_check.messages.envelope import Claim, Inline, PinnedClaim, unknown_fields
+from claim_check.messages.envelope_codec import unknown_fields
+from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim
 from claim_check.wire_format import ATTRIBUTE_CLAIM_CHECK
 
 if TYPE_CHECKING:

@@ -24,7 +24,8 @@ from claim_check.foreign.claims import read_claim, reference_in
 from claim_check.foreign.envelopes import envelope_of
 from claim_check.foreign.extended_client import Found, Received, is_envelope, is_marked, parsed, unwrapped
 from claim_check.foreign.json_text import BYTE_ORDER_MARK, Fields
-from claim_check.messages.envelope import Envelope, from_document
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import from_document
 from claim_check.wire_format import ATTRIBUTE_NODE_POINTER, ENVELOPE_VERSION
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ import re
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from claim_check.messages.envelope import format_time
+from claim_check.messages.json_fields import format_time
 
 _NOT_IN_NAMES: Final = re.compile("[^A-Za-z0-9._-]+")
 _SEPARATORS: Final = re.compile("[ :/]+")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.sql import Connection
 from claim_check.sql.database import OwnDatabase
 from claim_check.sql.migrations import migrate

@@ -23,8 +23,8 @@ from typing import Any, Final
 from claim_check import object_keys
 from claim_check.errors import EventTooLarge, InvalidEvent, MissingPayload, UploadRefused
 from claim_check.limits import S3_MAX_SINGLE_PUT_BYTES
-from claim_check.messages.envelope import Claim
 from claim_check.messages.event import Event, shown
+from claim_check.messages.payload_kinds import Claim
 from claim_check.metrics import Metric
 from claim_check.object_keys import (
     METADATA_EVENT_ID,

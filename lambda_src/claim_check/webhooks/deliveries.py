@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from claim_check.foreign.extended_client import parsed
-from claim_check.messages.envelope import Claim, Inline
 from claim_check.messages.event import Event, is_content_type
+from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.source import is_json_type
 from claim_check.wire_format import ENDPOINT, STORED, is_webhook_delivery
 

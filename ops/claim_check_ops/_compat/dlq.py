@@ -10,7 +10,7 @@ from typing import Any
 import typer
 
 from claim_check.limits import DAY_SECONDS
-from claim_check.messages.envelope import Claim
+from claim_check.messages.payload_kinds import Claim
 from claim_check_ops._compat.call import Document, notify
 from claim_check_ops._compat.variables import notify_of_former_names
 from claim_check_ops.dlq import views

@@ -11,7 +11,7 @@ from claim_check.consume.inbox.rows import NEVER, unknown_state_of
 from claim_check.dead_letters.deadlines import Retentions
 from claim_check.errors import ErrorCode, InvalidSetting, ReadRefused, Stale
 from claim_check.limits import DAY_SECONDS
-from claim_check.messages.envelope import PinnedClaim
+from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
 from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.dlq import uploads

@@ -11,7 +11,9 @@ from claim_check.consume.replacement import ORIGINAL, REPLACEMENT, dropped_file,
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.errors import PermanentError
 from claim_check.media_types import UNKNOWN_TYPE, has_extension, media_type_of
-from claim_check.messages.envelope import Inline, PinnedClaim, dump, payload_document, to_document
+from claim_check.messages.envelope_codec import payload_document, to_document
+from claim_check.messages.json_fields import dump
+from claim_check.messages.payload_kinds import Inline, PinnedClaim
 from claim_check.wire_format import ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER, FOREIGN_ATTRIBUTES
 
 if TYPE_CHECKING:

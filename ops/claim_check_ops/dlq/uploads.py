@@ -9,7 +9,7 @@ from claim_check.errors import AccessDenied, ErrorCode, Unavailable, UntrustedRe
 from claim_check.foreign.drops import claim_of_stored, event_of, location_of
 from claim_check.foreign.file_rows import KnownFile, read_files
 from claim_check.foreign.repeated_uploads import ABANDONED, NOT_CURRENT, why_not_replaced
-from claim_check.messages.envelope import PinnedClaim
+from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check_ops.dlq.replacement_message import dropped_original
 from claim_check_ops.shell.suggestions import suggest
 

@@ -7,7 +7,8 @@ from functools import cache
 from claim_check.aws.wiring import inbox_table
 from claim_check.consume.inbox.rows import ERASED, NEVER
 from claim_check.errors import PermanentError
-from claim_check.messages.envelope import Claim, decode
+from claim_check.messages.envelope_codec import decode
+from claim_check.messages.payload_kinds import Claim
 from claim_check.object_keys import ARCHIVE_PREFIX, PAYLOAD_PREFIX
 from claim_check.settings import ConsumerSettings
 from tests.support.simulation.clock import DAY, HOUR, MINUTE

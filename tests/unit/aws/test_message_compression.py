@@ -17,7 +17,7 @@ from claim_check.aws.message_dictionary import DICTIONARY
 from claim_check.consume.inbox import KEPT_MESSAGE_BYTES, SKIPPED, message_of
 from claim_check.consume.inbox.kept_messages import why_not_kept
 from claim_check.dynamodb.items import item_size
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from tests.support.harness import Fakes
 
 

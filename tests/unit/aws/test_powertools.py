@@ -16,7 +16,8 @@ from aws_lambda_powertools import Logger
 from claim_check import telemetry as rules
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.errors import ErrorCode
-from claim_check.messages.envelope import Claim, Envelope, Inline
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.metrics import METRIC_NAMESPACE, Metric
 
 

@@ -22,7 +22,8 @@ from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.errors import Conflict, ErrorCode, InvalidSetting
 from claim_check.handlers import of_queue
 from claim_check.ingest import ObjectChange
-from claim_check.messages.envelope import Claim, Envelope
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.payload_kinds import Claim
 from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.payloads.verified_stream import VerifiedStream
 from claim_check.settings import ConsumerSettings

@@ -15,7 +15,8 @@ from claim_check.consume.replacement import REPLACEMENT
 from claim_check.errors import Conflict, ErrorCode, InvalidEnvelope
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.delivery import Delivery, MessageAttribute
-from claim_check.messages.envelope import UnverifiedClaim, decode, encode, to_document
+from claim_check.messages.envelope_codec import decode, encode, to_document
+from claim_check.messages.payload_kinds import UnverifiedClaim
 from claim_check.object_keys import id_hash
 from claim_check.testing.clock import START
 from claim_check.wire_format import ATTRIBUTE_REDRIVE, ATTRIBUTE_TENANT_ID

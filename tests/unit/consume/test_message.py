@@ -20,7 +20,7 @@ from claim_check.errors import (
     InfrastructureUnavailable,
 )
 from claim_check.messages.delivery import MessageAttribute
-from claim_check.messages.envelope import Claim, Inline
+from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.metrics import Metric
 from claim_check.retry import Backoff
 from claim_check.settings import PayloadAccess

@@ -18,7 +18,7 @@ from claim_check.consume import batch
 from claim_check.errors import ErrorCode
 from claim_check.foreign import Decoder
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, from_lambda
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.testing import queue
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE

@@ -6,8 +6,9 @@ import pytest
 
 from claim_check.errors import ErrorCode
 from claim_check.foreign import extended_client
-from claim_check.messages.envelope import Claim, encode
+from claim_check.messages.envelope_codec import encode
 from claim_check.messages.event import Event
+from claim_check.messages.payload_kinds import Claim
 from claim_check.wire_format import TEST_PREFIX
 from tests.support.foreign_world import ForeignWorld, notification, pointer
 from tests.support.harness import EVENT_TYPE, TENANT

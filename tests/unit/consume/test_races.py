@@ -17,7 +17,7 @@ from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode, InfrastructureUnavailable, Unavailable
 from claim_check.messages.delivery import Delivery
-from claim_check.messages.envelope import encode
+from claim_check.messages.envelope_codec import encode
 from claim_check.metrics import Metric
 from claim_check.runtime import Deadline
 from claim_check.testing.faults import Crash, When

@@ -17,7 +17,8 @@ from claim_check.consume.inbox import InboxRow
 from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode, InfrastructureUnavailable, Unavailable
-from claim_check.messages.envelope import Envelope, encode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import encode
 from claim_check.testing.faults import Crash, When
 from tests.support.effort import effort
 from tests.support.handler_errors import Unreadable

@@ -19,7 +19,7 @@ from claim_check.errors import (
     Unavailable,
 )
 from claim_check.messages.delivery import Delivery, MessageAttribute, OutgoingMessage
-from claim_check.messages.envelope import encode
+from claim_check.messages.envelope_codec import encode
 from claim_check.metrics import Metric
 from claim_check.payloads.objects import WriteConflict
 from claim_check.settings import DeadLetterSettings

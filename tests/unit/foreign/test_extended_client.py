@@ -34,8 +34,10 @@ from claim_check.foreign.extended_client import (
 )
 from claim_check.limits import USER_ATTRIBUTES_MAX
 from claim_check.messages.delivery import Delivery, MessageAttribute, from_api, from_lambda
-from claim_check.messages.envelope import Claim, Envelope, Inline, UnverifiedClaim, UnverifiedInline, decode, encode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import decode, encode
 from claim_check.messages.event import Event
+from claim_check.messages.payload_kinds import Claim, Inline, UnverifiedClaim, UnverifiedInline
 from claim_check.metrics import Metric
 from claim_check.settings import ConsumerSettings, ForeignMessages, ProducerSettings, WireFormat
 from claim_check.wire_format import (

@@ -26,7 +26,7 @@ from claim_check.errors import (
     Unavailable,
 )
 from claim_check.limits import OUTBOX_MAX_INLINE_BYTES
-from claim_check.messages.envelope import Claim, Inline
+from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.metrics import Metric
 from claim_check.outbox.relay import REFUSED, TOO_OLD, UNKNOWN_DESTINATION
 from claim_check.outbox.rows import OutboxRow

@@ -19,7 +19,8 @@ import pytest
 from claim_check.consume.inbox import Inbox, message_of
 from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.messages.envelope import Envelope, decode
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import decode
 from claim_check.payloads.objects import ListedObject
 from claim_check.payloads.source import opened
 from claim_check.payloads.writer import PayloadWriter

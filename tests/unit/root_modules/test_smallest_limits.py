@@ -6,7 +6,7 @@ import pytest
 
 from claim_check import Event, FileFormat, testing
 from claim_check.errors import ErrorCode, InvalidSetting
-from claim_check.messages.envelope import Claim
+from claim_check.messages.payload_kinds import Claim
 from claim_check.outbox.relay import Relay
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer, Published

@@ -9,8 +9,9 @@ import pytest
 from claim_check import testing
 from claim_check.consume.inbox import message_of
 from claim_check.errors import ErrorCode
-from claim_check.messages.envelope import Claim, decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
+from claim_check.messages.payload_kinds import Claim
 from claim_check.publish.invocation import to_event
 from claim_check.webhooks.https import Answer
 from claim_check.wire_format import ENDPOINT, STORED

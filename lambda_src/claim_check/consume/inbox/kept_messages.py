@@ -13,7 +13,9 @@ from claim_check.consume.inbox.rows import SKIPPED, InboxRow, is_dead_letter
 from claim_check.consume.replacement import REPLACEMENT, replacement_note
 from claim_check.errors import ConsumeError
 from claim_check.limits import KIB
-from claim_check.messages.envelope import Inline, dump, from_document, to_document
+from claim_check.messages.envelope_codec import from_document, to_document
+from claim_check.messages.json_fields import dump
+from claim_check.messages.payload_kinds import Inline
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.errors import ConsumeError
 from claim_check.limits import KIB
 from claim_check.messages.delivery import Delivery, MessageAttribute
-from claim_check.messages.envelope import decode, to_document
+from claim_check.messages.envelope_codec import decode, to_document
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox.rows import InboxRow

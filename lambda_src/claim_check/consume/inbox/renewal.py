@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.consume.inbox.kept_messages import message_of, shortened
 from claim_check.consume.inbox.message_copies import TOO_LARGE, copy_in, encode_copy
 from claim_check.errors import ConsumeError
-from claim_check.messages.envelope import Inline, decode, dump, from_document, to_document
+from claim_check.messages.envelope_codec import decode, from_document, to_document
+from claim_check.messages.json_fields import dump
+from claim_check.messages.payload_kinds import Inline
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox.rows import InboxRow

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import AccessDenied
-from claim_check.messages.envelope import PinnedClaim
+from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
 from claim_check_ops.dlq import uploads
 from claim_check_ops.dlq.planner import Planned

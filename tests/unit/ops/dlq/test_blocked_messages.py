@@ -11,7 +11,7 @@ import pytest
 from claim_check.consume.inbox import Inbox
 from claim_check.foreign import Decoded
 from claim_check.messages.delivery import MessageAttribute
-from claim_check.messages.envelope import encode
+from claim_check.messages.envelope_codec import encode
 from claim_check.testing import run_exported
 from claim_check.testing.faults import Crash
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.messages.envelope import BinaryInline, Inline, UnverifiedInline
+from claim_check.messages.payload_kinds import BinaryInline, Inline, UnverifiedInline
 from claim_check_ops.dlq.bodies import without_body
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport

@@ -15,7 +15,8 @@ from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import AccessDenied, ErrorCode, PublishError, Unavailable
 from claim_check.limits import KIB, SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import Delivery, MessageAttribute
-from claim_check.messages.envelope import Claim, encode
+from claim_check.messages.envelope_codec import encode
+from claim_check.messages.payload_kinds import Claim
 from claim_check.metrics import Metric
 from claim_check.settings import ForeignMessages
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE

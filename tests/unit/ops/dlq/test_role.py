@@ -7,7 +7,7 @@ import pytest
 from botocore.stub import ANY, Stubber
 
 from claim_check.aws.session import Clients
-from claim_check.messages.envelope import Claim
+from claim_check.messages.payload_kinds import Claim
 from claim_check_ops.dlq.role import ConsumerRole
 from claim_check_ops.shell import aws
 

@@ -11,7 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
-from claim_check.messages.envelope import encode
+from claim_check.messages.envelope_codec import encode
 from claim_check_ops.cli import app
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport

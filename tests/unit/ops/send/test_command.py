@@ -13,7 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from claim_check.errors import PublishError
-from claim_check.messages.envelope import decode
+from claim_check.messages.envelope_codec import decode
 from claim_check.settings import ProducerSettings
 from claim_check_ops.cli import app
 from claim_check_ops.shell import terminal
