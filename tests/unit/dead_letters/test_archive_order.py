@@ -110,7 +110,8 @@ def test_every_message_is_archived_when_it_is_due_and_keeps_its_place(dlq, seed)
     chance = random.Random(seed)
     groups = {"g": [], "h": []}
     for day in range(25):
-        for group, bodies in groups.items() if day < 5 else ():  # SQS hides the rest of a group that one receive cuts off
+        arriving = groups if day < 5 else {}  # ten in all, since SQS hides the rest of a group that a receive cuts off
+        for group, bodies in arriving.items():
             bodies.append(f"{group}{day}")
             if chance.random() < 0.5:
                 dlq.dead_letter(bodies[-1], group)
