@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from claim_check.consume.inbox.rows import is_overdue, is_paused, last_reason
+from claim_check.errors import WAITING
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import iso
@@ -22,7 +23,9 @@ def after_skip(row: InboxRow) -> str:
     if row.state == "DEAD_LETTERED":
         return "Its dead letter was already deleted. If the event arrives again, it is dropped as a duplicate."
     when = f"within {DEFAULT_BACKOFF.cap / 60:.0f} minutes"
-    if row.state == "FAILED":
+    if last_reason(row)[0] == WAITING:
+        when = "when the handler's wait ends"
+    elif row.state == "FAILED":
         when += f" of the last one (by {iso(row.updated_at + DEFAULT_BACKOFF.cap)})"
     return f"The message is deleted and its group continues at the next attempt, {when}."
 
