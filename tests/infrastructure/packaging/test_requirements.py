@@ -150,7 +150,7 @@ def test_a_folder_dependency_is_rejected_with_advice_to_build_a_wheel(tmp_path, 
     project = write_files(tmp_path / "project", files)
     if kind == "uv.lock":
         uv_lock(project)
-    with pytest.raises(BundlingError, match=r"depends on '.*common', which is not a wheel .* Fix: build it"):
+    with pytest.raises(BundlingError, match=r"depends on '.*common', which is not a wheel .* Fix: link or move"):
         bundle(requirements_lock=project / kind, root=project / "src")
 
 
