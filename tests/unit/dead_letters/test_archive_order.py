@@ -1,6 +1,7 @@
 """The archive keeps a FIFO group's order, whatever SQS's own move does to a message's number and retention."""
 
 import random
+from dataclasses import replace
 
 import pytest
 
@@ -21,6 +22,7 @@ class Dlq:
         self.renews_retention = renews_retention
         self.expires_at = {}
         self.failing = set()
+        self.keep = 30 * DAY
         self._put_at_once = self.world.archive.put
         self.world.archive.put = self._put
 
@@ -58,7 +60,9 @@ class Dlq:
             self.world.clock.advance(DAY)
             now = self.world.clock.now()
             self.messages[:] = [one for one in self.messages if self.expires_at[one.sqs_message_id] > now]
-            self.world.job().run(remaining_seconds=REMAINING)
+            job = self.world.job()
+            job._retentions = replace(job._retentions, dlq=RETENTION, archive=self.keep)
+            self.report = job.run(remaining_seconds=REMAINING)
 
     def archived(self):
         return [one.delivery.body for one in self.world.archive.messages(queue_name(self.world.dlq_url))]
@@ -105,12 +109,30 @@ def test_a_due_message_does_not_wait_for_an_earlier_one_that_fails_before_it_is_
     assert dlq.redrive_order() == ["c", "a", "b"]
 
 
+def test_a_due_message_is_found_although_a_receive_cuts_its_group_off(dlq):
+    for number in range(9):
+        dlq.dead_letter(str(number), group="another")
+    dlq.dead_letter("a")
+    dlq.move("b", age=3 * DAY)
+    dlq.pass_days(9)
+    assert dlq.archived() == ["a", "b"]
+    assert (dlq.report.seen, len(dlq.world.receivable())) == (11, 9)
+
+
+def test_a_message_is_not_taken_along_if_the_archive_would_delete_it_before_the_queue_does(dlq):
+    dlq.keep = 7 * DAY
+    dlq.dead_letter("a")
+    dlq.move("b", age=10 * DAY)
+    dlq.pass_days(2)
+    assert dlq.archived() == ["b"]
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_every_message_is_archived_when_it_is_due_and_keeps_its_place(dlq, seed):
     chance = random.Random(seed)
     groups = {"g": [], "h": []}
     for day in range(25):
-        arriving = groups if day < 5 else {}  # ten in all, since SQS hides the rest of a group that a receive cuts off
+        arriving = groups if day < 10 else {}  # SQS shows only a group's first ten
         for group, bodies in arriving.items():
             bodies.append(f"{group}{day}")
             if chance.random() < 0.5:
