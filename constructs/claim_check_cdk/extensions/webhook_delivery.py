@@ -122,7 +122,7 @@ class WebhookDelivery(Construct):
 
     ::
 
-        webhooks = WebhookDelivery(stack, "Webhooks", alarm_topic=topic)
+        webhooks = WebhookDelivery(stack, "Webhooks", alarm_topic=alarm_topic)
         webhooks.pipeline.grant_publish(role)
 
     Each endpoint has its own retries and its own circuit breaker. Events that an endpoint never accepts go to the

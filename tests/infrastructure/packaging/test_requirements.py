@@ -141,7 +141,7 @@ def test_a_member_of_a_workspace_gets_its_own_locked_dependencies(tmp_path, whee
 
 
 @pytest.mark.parametrize("kind", ["pyproject.toml", "uv.lock"])
-def test_a_folder_dependency_is_rejected_with_advice_to_build_a_wheel(tmp_path, kind) -> None:
+def test_a_folder_dependency_is_rejected_with_advice_to_link_it(tmp_path, kind) -> None:
     files = {
         "pyproject.toml": pyproject("common", more='[tool.uv.sources]\ncommon = { path = "common" }\n'),
         "common/pyproject.toml": pyproject(name="common"),
