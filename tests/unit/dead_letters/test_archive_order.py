@@ -119,6 +119,22 @@ def test_a_due_message_is_found_although_a_receive_cuts_its_group_off(dlq):
     assert (dlq.report.seen, len(dlq.world.receivable())) == (11, 9)
 
 
+def test_a_cut_off_group_still_counts_if_another_reader_takes_it(dlq, monkeypatch):
+    def release_to_another_reader(*arguments):
+        refused = release(*arguments)
+        dlq.messages[-1].visible_at = dlq.world.clock.now() + 300
+        return refused
+
+    for number in range(10):
+        dlq.dead_letter(str(number), group=str(number))
+    release = dlq.world.queue.change_visibility
+    monkeypatch.setattr(dlq.world.queue, "change_visibility", release_to_another_reader)
+    counts = {}
+    monkeypatch.setattr(dlq.world.telemetry, "count", counts.__setitem__)
+    dlq.pass_days(1)
+    assert (dlq.report.seen, counts["DeadLetters"]) == (10, 10)
+
+
 def test_a_message_is_not_taken_along_if_the_archive_would_delete_it_before_the_queue_does(dlq):
     dlq.keep = 7 * DAY
     dlq.dead_letter("a")
