@@ -182,10 +182,21 @@ def commit_and_wrap_the_error(tx):
         raise RuntimeError from error
 
 
+def commit_and_fail_later(tx):
+    with suppress(ValueError):
+        tx.connection.commit()
+    raise RuntimeError
+
+
 @pytest.mark.parametrize(
     "commit",
-    [lambda tx: tx.connection.commit(), lambda tx: tx.connection.execute("COMMIT"), commit_and_wrap_the_error],
-    ids=["call", "statement", "wrapped"],
+    [
+        lambda tx: tx.connection.commit(),
+        lambda tx: tx.connection.execute("COMMIT"),
+        commit_and_wrap_the_error,
+        commit_and_fail_later,
+    ],
+    ids=["call", "statement", "wrapped", "ignored"],
 )
 def test_a_commit_in_a_block_fails_the_attempt_even_if_its_error_is_caught(consume, commit):
     def steps(tx):
