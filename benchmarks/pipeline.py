@@ -15,7 +15,9 @@ from claim_check import Claim, Envelope, Event, Inline
 from claim_check.aws import wiring as claim_check_aws
 from claim_check.dynamodb.transaction import Table
 from claim_check.limits import GIB, KIB
-from claim_check.messages.envelope_codec import encode
+from claim_check.messages.envelope import (  # type: ignore[attr-defined]  # earlier releases run this file too
+    encode,
+)
 from claim_check.object_keys import object_key
 from claim_check.settings import ConsumerSettings, InlineMode, ProducerSettings
 
