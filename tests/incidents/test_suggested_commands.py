@@ -204,7 +204,7 @@ def test_every_command_in_the_runbook_runs(broken_shop):
         "inbox (show|skip) ID": r"inbox \1 i-1",
         r"\b(EVENT_)?ID\b": "o-1",
         r"--reason \w+": "--reason Cancelled",
-        "--pipeline NAME": "--pipeline Shop/Pipeline --wait",
+        "--pipeline NAME": "--pipeline Shop/Invoices-Pipeline --group ann",  # paused, so the event only waits
         "TENANT": "acme",
         r"\bFILE\b": "corrected.json",
         "FOLDER": "exported",
