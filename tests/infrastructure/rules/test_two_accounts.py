@@ -6,9 +6,10 @@ from aws_cdk import Aws
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
+from aws_cdk import aws_ssm as ssm
 
 from claim_check_cdk import ClaimCheckPipeline, Reconciler
-from claim_check_cdk.base.registry import is_same_resource
+from claim_check_cdk.base.registry import is_known_same_resource, is_same_resource
 from claim_check_cdk.base.tokens import at_synth
 from tests.support.templates import unbundled_stack, warnings_of
 
@@ -94,3 +95,39 @@ def test_a_reference_to_a_created_bucket_is_that_bucket_in_every_account(name):
     bucket = s3.Bucket(one, "Bucket", bucket_name=name)
     assert is_same_resource(bucket, s3.Bucket.from_bucket_name(two, "ByName", bucket.bucket_name))
     assert is_same_resource(bucket, s3.Bucket.from_bucket_arn(two, "ByArn", bucket.bucket_arn))
+
+
+LOOKUPS = {
+    "export": lambda _: cdk.Fn.import_value("shared"),
+    "ssm": lambda stack: ssm.StringParameter.value_for_string_parameter(stack, "/shared"),
+    "ssm construct": lambda stack: (
+        ssm.StringParameter.from_string_parameter_name(stack, stack.node.id, "/shared").string_value
+    ),
+    "dynamic": lambda stack: ssm.StringParameter.value_for_string_parameter(stack, "/shared", 1),
+}
+OWN_VALUES = {
+    "parameter": lambda stack: cdk.CfnParameter(stack, "Name", default="shared").value_as_string,
+    "ssm parameter": lambda stack: (
+        cdk.CfnParameter(stack, "Parameter", type="AWS::SSM::Parameter::Value<String>", default="/a").value_as_string
+    ),
+    "own export": lambda _: cdk.Fn.import_value(f"{Aws.STACK_NAME}-shared"),
+    "own path": lambda stack: ssm.StringParameter.from_string_parameter_name(stack, "Name", stack.node.id).string_value,
+}
+
+
+@pytest.mark.parametrize("source", LOOKUPS | OWN_VALUES)
+def test_two_lookups_are_known_to_be_one_resource_only_in_one_account_and_region(source):
+    def is_shared(place):
+        arn_in = (LOOKUPS | OWN_VALUES)[source]
+        topics = [sns.Topic.from_topic_arn(stack, "Topic", arn_in(stack)) for stack in two_stacks(place)]
+        return is_known_same_resource(*topics)
+
+    assert set(filter(is_shared, PLACES)) == ({"same"} if source in LOOKUPS else set())
+
+
+@pytest.mark.parametrize("place", PLACES)
+def test_a_created_topic_is_known_by_its_arn_anywhere_and_by_its_name_at_home(place):
+    one, two = two_stacks(place)
+    topic = sns.Topic(one, "Topic", topic_name="orders")
+    assert is_known_same_resource(topic, sns.Topic.from_topic_arn(two, "ByArn", topic.topic_arn))
+    assert is_known_same_resource(topic, sns.Topic.from_topic_arn(two, "ByName", arn_of("sns"))) == (place == "same")
