@@ -2,7 +2,7 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from unittest.mock import Mock
 
 import psycopg
@@ -223,3 +223,91 @@ def test_a_rollback_after_a_failed_block_does_not_lose_the_earlier_blocks(consum
     assert balance == 100
     assert "leave out the rollback" in error
     assert consume(lambda tx: steps(tx, rolls_back=False)) == (89, None)
+
+
+def debit_or_skip(connection, amount, *, rolls_back=False, write=debit):
+    try:
+        write(connection, amount)
+    except psycopg.Error:
+        if rolls_back:
+            connection.rollback()
+
+
+def debit_many(connection, amount):
+    connection.cursor().executemany("UPDATE account SET balance = balance - %s", [[0], [amount]])
+
+
+def debit_after_reading(connection, amount):
+    connection.execute("SELECT count(*) FROM account WHERE balance IN (1, 2)")
+    debit(connection, amount)
+
+
+def debit_in_a_savepoint(connection, amount):
+    with connection.transaction():
+        debit(connection, amount)
+
+
+@pytest.mark.parametrize("rolls_back", [False, True])
+def test_a_block_that_catches_its_error_skips_only_its_own_row(consume, rolls_back):
+    def steps(tx):
+        for write in (debit, debit_many, debit_after_reading, debit_in_a_savepoint):
+            for amount in (1, 500, 2, "\0" if write is debit else 500, 3):
+                with suppress(psycopg.Error), tx.connection:
+                    debit_or_skip(tx.connection, amount, rolls_back=rolls_back, write=write)
+
+    assert consume(steps) == (76, None)
+
+
+def test_a_savepoint_that_catches_its_error_keeps_a_sessions_write_and_the_next_row(consume):
+    def steps(tx):
+        with tx.join() as joined:
+            debit(joined)
+        for amount in (500, 1, 500, 2):
+            with tx.connection.transaction():
+                debit_or_skip(tx.connection, amount)
+
+    assert consume(steps) == (87, None)
+
+
+@pytest.mark.parametrize("rolls_back", [False, True])
+@pytest.mark.parametrize("other_write", ["before", "inside", "hidden", "joined"])
+def test_a_caught_error_that_would_lose_another_write_fails_the_attempt(consume, other_write, rolls_back):
+    def steps(tx):
+        if other_write == "before":
+            debit(tx.connection)
+        with suppress(psycopg.Error), tx.connection:
+            if other_write == "hidden":
+                tx.connection.execute("WITH debit AS (UPDATE account SET balance = 90) SELECT count(*) FROM account")
+            elif other_write != "before":
+                debit(tx.join() if other_write == "joined" else tx.connection)
+            debit_or_skip(tx.connection, 500, rolls_back=rolls_back)
+        with suppress(psycopg.Error):
+            debit_in_a_block(tx)
+
+    balance, error = consume(steps)
+    assert balance == 100
+    assert "outside the block" in error
+
+
+def test_a_write_after_a_caught_error_needs_a_rollback(consume):
+    def steps(tx, *, rolls_back):
+        with suppress(psycopg.Error), tx.connection:
+            for amount in (500, 10):
+                debit_or_skip(tx.connection, amount, rolls_back=rolls_back)
+
+    assert "outside the block" in consume(lambda tx: steps(tx, rolls_back=False))[1]
+    assert consume(lambda tx: steps(tx, rolls_back=True)) == (90, None)
+
+
+def test_closing_a_generator_warns_only_if_that_undoes_writes(consume):
+    def amounts(tx):
+        with tx.connection, tx.connection.cursor("amounts") as cursor:
+            yield from cursor.execute("VALUES (10), (20)")
+
+    def debit_first(rows, tx):
+        with closing(rows):
+            debit(tx.connection, *next(rows))
+
+    with pytest.warns(RuntimeWarning, match="a generator was closed"):
+        assert consume(lambda tx: debit_first(amounts(tx), tx)) == (100, None)
+    assert consume(lambda tx: debit(tx.connection, *next(amounts(tx)))) == (90, None)

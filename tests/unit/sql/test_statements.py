@@ -18,6 +18,7 @@ from claim_check.sql.statements import ends_transaction, may_change_session
         "rollback transaction and chain",
         "PREPARE TRANSACTION 'name'",
         "/* note */ COMMIT",
+        "-- note\rCOMMIT",
         "-- it's a note\nCOMMIT",
         "INSERT INTO t VALUES ('it''s'); COMMIT; SELECT ''",
         r"SELECT '\'; COMMIT; SELECT ''",
@@ -121,3 +122,19 @@ def test_past_statements_keep_little_memory(count, length):
 
 def test_a_statement_that_is_too_long_for_the_cache_is_still_checked():
     assert ends_transaction(f"SELECT '{'x' * 20_000}'; COMMIT")
+
+
+@pytest.mark.parametrize(
+    "text, expected",
+    [
+        ('/* note */ SELECT count(*) FROM "t" WHERE a IN (%(a)s) AND EXISTS (SELECT 1)', True),
+        ("SELECT count(book(1))", False),
+        ("SELECT discount(1)", False),
+        ('SELECT "book"(1)', False),
+        ("SELECT shop.count(1)", False),
+        ("SELECT max(a) INTO copy FROM t", False),
+        ("SELECT now(); DELETE FROM t", False),
+    ],
+)
+def test_a_plain_query_cannot_write(text, expected):
+    assert statements.is_plain_query(text) is expected
