@@ -26,6 +26,19 @@ class Preempted(io.BytesIO):
         return super().read(size)
 
 
+class WindowsPipe(io.FileIO):
+    """Claims that it can seek, as a pipe does on Windows, where its position means nothing."""
+
+    def seekable(self):
+        return True
+
+    def seek(self, *_):
+        return 0
+
+    def tell(self):
+        return 7
+
+
 class Sources(ExitStack):
     """Opens payloads, and closes them on exit."""
 
@@ -65,6 +78,9 @@ class Sources(ExitStack):
         reading, writing = os.pipe()
         self._send(os.fdopen(writing, "wb"), content)
         return self.enter_context(os.fdopen(reading, "rb"))
+
+    def windows_pipe(self, content):
+        return self.enter_context(io.BufferedReader(WindowsPipe(self.pipe(content).fileno(), closefd=False)))
 
     def pipe_path(self, content):
         """Name a pipe, as a shell's process substitution does."""

@@ -21,7 +21,7 @@ from typing import BinaryIO, Final, cast
 
 from claim_check.errors import InvalidEvent, PublishError
 from claim_check.payloads.sections import CHUNK_BYTES, check_size
-from claim_check.payloads.wrappers import layers_of, wrapped_file
+from claim_check.payloads.wrappers import is_pipe, layers_of, wrapped_file
 from claim_check.runtime import PerProcess
 
 OPEN_AGAIN: Final = "open it again from its beginning; a stream that cannot seek can be read only once"
@@ -184,7 +184,7 @@ def _pin(stream: BinaryIO) -> None:
 
 def _position(stream: BinaryIO) -> int | None:
     try:
-        return stream.tell()
+        return None if is_pipe(stream) else stream.tell()
     except Exception:  # noqa: BLE001 - a stream without a position may raise anything
         return None
 

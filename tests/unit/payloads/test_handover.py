@@ -10,6 +10,7 @@ import io
 import random
 import tempfile
 from functools import partial
+from pathlib import Path
 
 import pytest
 from botocore.exceptions import IncompleteReadError
@@ -214,6 +215,20 @@ def test_files_at_their_start_cause_no_warning(way, kind, sources, contents, log
     source = getattr(sources, kind)
     assert WAYS[way](source(contents) if kind in ARCHIVES + REUSED else map(source, contents)) == contents
     assert logged() == []
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("kind", ["pipe", "windows_pipe"])
+def test_a_pipe_is_read_to_its_end_even_if_it_claims_to_be_seekable(way, kind, sources, contents, logged):
+    """CI also runs this on Windows, so the pipes have no path."""
+    assert WAYS[way](map(getattr(sources, kind), [*contents, b""])) == [*contents, b""]
+    assert logged() == []
+
+
+def test_a_named_pipe_is_read_to_its_end_even_if_it_claims_to_be_seekable(sources, monkeypatch):
+    path = sources.path(b"")
+    monkeypatch.setattr(Path, "open", lambda *_, **__: sources.windows_pipe(b"[1, 2, 3, 4]").raw)
+    assert put(path) == b"[1, 2, 3, 4]"
 
 
 class FullDisk(io.BytesIO):

@@ -14,6 +14,7 @@ from claim_check.limits import MIB
 from claim_check.messages.payload_kinds import Claim
 from claim_check.publish.producer import Published, Unpublished
 from claim_check_ops.send import BATCHED_BYTES, File, checked_files, send_files
+from tests.support.payload_sources import Sources
 from tests.support.send_world import BUCKET, FIFO, STANDARD, SenderOnFakes
 
 
@@ -104,6 +105,14 @@ def test_a_named_pipe_is_read_to_its_end() -> None:
     assert isinstance(result.payload, Claim)
     assert world.objects.content(BUCKET, result.payload.key) == b"made by a command"
     made.event.payload.close()  # type: ignore[union-attr]
+
+
+def test_a_named_pipe_stays_open_even_if_it_claims_to_be_seekable(tmp_path, monkeypatch) -> None:
+    with Sources(tmp_path) as sources:
+        monkeypatch.setattr(Path, "open", lambda *_: sources.windows_pipe(b"made by a command"))
+        (made,) = checked("pipe")
+        assert made.size is None
+        assert made.event.payload.read() == b"made by a command"
 
 
 def test_a_failed_file_does_not_stop_the_others_on_a_standard_queue(tmp_path: Path) -> None:
