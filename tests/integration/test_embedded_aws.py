@@ -1,5 +1,6 @@
 """The emulator starts empty, accepts deployments, can be inspected, and leaves nothing behind."""
 
+import io
 import json
 import os
 import shutil
@@ -7,6 +8,7 @@ import signal
 import subprocess
 import sys
 import uuid
+import zipfile
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -14,7 +16,10 @@ from typing import Any
 
 import pytest
 
+from claim_check.sql import Connection
 from claim_check_ops.local import CdkCli, CdkCliError, EmbeddedAws, EmbeddedAwsError
+from claim_check_ops.local.embedded_aws import metric_documents
+from claim_check_ops.local.postgres import EmbeddedPostgres
 from demo.waiting import wait_until
 from tests.support.cloudformation import DeployedStack, DeploymentError, deploy_assembly
 from tests.support.programs import needs
@@ -89,6 +94,63 @@ def test_parent_environment_does_not_leak_into_functions(assembly: Path, monkeyp
         printed = send(aws, deploy_assembly(aws, assembly)["Scratch"], "hello")
     assert "AWS_ENDPOINT_URL" in printed["environment"]
     assert not {"LEAKED_SECRET", "AWS_PROFILE_OF_SOMEBODY"} & set(printed["environment"])
+
+
+@pytest.mark.parametrize("variables, offset", [({}, "+0000"), ({"TZ": "EST5"}, "-0500")])
+def test_a_function_runs_in_utc_unless_it_sets_its_own_time_zone(variables, offset, monkeypatch) -> None:
+    monkeypatch.setenv("TZ", "JST-9")
+    code = io.BytesIO()
+    with zipfile.ZipFile(code, "w") as archive:
+        archive.writestr("clock.py", "import time\ndef handle(*_): return time.strftime('%z')")
+    with EmbeddedAws() as aws:
+        aws.lambda_.create_function(
+            FunctionName="clock",
+            Runtime="python3.13",
+            Role="arn:aws:iam::000000000000:role/clock",
+            Handler="clock.handle",
+            Code={"ZipFile": code.getvalue()},
+            Environment={"Variables": variables},
+        )
+        assert offset in aws.lambda_.invoke(FunctionName="clock")["Payload"].read().decode()
+
+
+def test_postgresql_runs_in_utc_like_the_functions(monkeypatch) -> None:
+    monkeypatch.setenv("TZ", "JST-9")
+    with EmbeddedPostgres() as server, Connection.connect(server.url) as connection:
+        assert connection.execute("SHOW timezone").fetchone() == ("UTC",)
+
+
+@pytest.mark.parametrize("present, missing", [("pk", "sk"), ("sk", "pk")])
+def test_a_transaction_is_canceled_if_an_item_lacks_a_key(embedded_aws: EmbeddedAws, present, missing) -> None:
+    dynamodb, table = embedded_aws.dynamodb, f"without-{missing}"
+    dynamodb.create_table(
+        TableName=table,
+        BillingMode="PAY_PER_REQUEST",
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}, {"AttributeName": "sk", "KeyType": "RANGE"}],
+        AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("pk", "sk")],
+    )
+    items = [{"pk": {"S": "a"}, "sk": {"S": "a"}}, {present: {"S": "b"}}]
+    with pytest.raises(dynamodb.exceptions.TransactionCanceledException) as raised:
+        dynamodb.transact_write_items(TransactItems=[{"Put": {"TableName": table, "Item": item}} for item in items])
+    reasons = raised.value.response["CancellationReasons"]
+    assert [reason["Code"] for reason in reasons] == ["None", "ValidationError"]
+    assert f"Missing the key {missing}" in reasons[1]["Message"]
+    assert dynamodb.scan(TableName=table)["Items"] == []
+
+
+def test_the_sessions_resources_point_at_the_emulator(embedded_aws: EmbeddedAws) -> None:
+    """This sends no request, because a wrong endpoint would take it to AWS."""
+    assert embedded_aws.session.resource("dynamodb").meta.client.meta.endpoint_url == embedded_aws.endpoint_url
+
+
+def test_another_emulators_port_is_rejected(embedded_aws: EmbeddedAws) -> None:
+    port = int(embedded_aws.endpoint_url.rpartition(":")[2])
+    with pytest.raises(EmbeddedAwsError, match=f"port {port}"), EmbeddedAws(port=port):
+        pass
+
+
+def test_a_log_line_that_only_mentions_the_metrics_key_has_no_metrics() -> None:
+    assert list(metric_documents('skipped the key "_aws"')) == []
 
 
 @needs("openssl")

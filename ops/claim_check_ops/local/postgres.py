@@ -32,6 +32,7 @@ def run(program, *arguments):
 run("initdb", "--auth=trust", "--encoding=utf8", "--username=postgres", "--no-sync")
 with open(os.path.join(data, "postgresql.conf"), "a") as settings:
     settings.write(f"listen_addresses = ''\nport = 5432\nunix_socket_directories = '{folder}'\n")
+    settings.write("timezone = 'UTC'\n")  # as on RDS, and in the emulator's functions
 log = os.path.join(data, "log")
 try:
     run("pg_ctl", "start", "--wait", "--log", log)

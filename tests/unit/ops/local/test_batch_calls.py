@@ -52,3 +52,9 @@ def test_secret_name_is_converted_to_an_arn() -> None:
     arn = "arn:aws:secretsmanager:eu-central-1:111122223333:secret:other-a1b2c3"
     (statement,) = with_batch_calls(document("secretsmanager:GetSecretValue", Resource=["webhooks", arn]))["Statement"]
     assert statement["Resource"] == ["arn:aws:secretsmanager:*:*:secret:webhooks*", arn]
+
+
+@pytest.mark.parametrize("element", ["Resource", "NotResource"])
+def test_a_wildcard_still_covers_the_resources_of_other_services(element) -> None:
+    policy = {"Statement": [{"Action": ["secretsmanager:GetSecretValue", "kms:Decrypt"], element: ["*"]}]}
+    assert with_batch_calls(policy) == policy

@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from claim_check_ops.local import EmbeddedAwsError
-from claim_check_ops.local.installation import install_locked
+from claim_check_ops.local.installation import cache_folder, install_locked
 from tests.support.wheels import make_wheel
 
 pytestmark = pytest.mark.slow
@@ -36,3 +36,9 @@ def test_a_wheel_must_match_a_hash(install, tmp_path, line):
     make_wheel(tmp_path, "server")
     with pytest.raises(EmbeddedAwsError, match=r"must have a hash|Hash mismatch"):
         install(line)
+
+
+def test_a_relative_cache_folder_is_found_from_the_emulators_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", ".cache")
+    assert cache_folder() == tmp_path / ".cache" / "claim-check-sqs"
