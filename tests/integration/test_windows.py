@@ -139,3 +139,10 @@ def test_ui_serves_javascript_with_the_right_mime_type_and_stops_on_ctrl_c(windo
         printed = ui.communicate(timeout=PATIENCE_SECONDS)[0]
     assert script.headers["Content-Type"].startswith("text/javascript")
     assert ui.returncode == 0, printed
+
+
+def test_all_template_tests_can_be_collected_and_the_overview_passes(tmp_path: Path) -> None:
+    command = [sys.executable, like_windows.__file__, "pytest", "tests/infrastructure", "-k", "test_overview.py"]
+    command.append(f"--basetemp={tmp_path}")  # otherwise pytest calls os.getuid, because it knows that this is POSIX
+    done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, encoding="cp1252", check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
