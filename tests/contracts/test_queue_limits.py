@@ -1,4 +1,4 @@
-"""A worker compares ``retry_for`` with the attributes of its queue."""
+"""A worker's ``retry_for``, and a handler's wait, are compared with the attributes of the queue."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ import uuid
 
 import pytest
 
+from claim_check import RetryLater
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.errors import InvalidSetting
 from claim_check.runtime import Runtime
+from tests.support.compressed_pipeline import CompressedPipeline
 from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.harness import documents, settings
 
@@ -55,3 +57,14 @@ def test_unreadable_queue_attributes_cause_only_a_warning(clients: Clients) -> N
     url = make_queue(clients, receives=None)
     clients.sqs.delete_queue(QueueUrl=url)
     assert "was not checked against retry_for" in warnings_of_worker(clients, url)
+
+
+def test_a_wait_beyond_the_queues_retention_is_dead_lettered(embedded_aws):
+    def wait(*_):
+        raise RetryLater("not yet", seconds=7200, waiting=True)
+
+    pipeline = CompressedPipeline(embedded_aws)
+    embedded_aws.sqs.set_queue_attributes(QueueUrl=pipeline.queue_url, Attributes={"MessageRetentionPeriod": "3600"})
+    pipeline.publish()
+    pipeline.deliver(wait)
+    assert "Waiting" in pipeline.command("dlq", "list")

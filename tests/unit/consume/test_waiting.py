@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check import Event, RetryLater
+from claim_check.consume.waits import QueueLimits
 from claim_check.testing import run, run_batch, run_ingest
 from claim_check.testing.faults import Crash
 from tests.support.harness import DOCUMENTS, Fakes, documents
@@ -49,6 +50,62 @@ def test_waiting_uses_no_attempt_and_logs_no_error(consume):
     assert world.telemetry.events("error") == world.telemetry.events("warning") == []
     assert world.telemetry.counts["Waiting"] == 12
     assert "confidential" not in str(world.telemetry.lines)
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+def test_a_wait_at_the_last_receive_ends_as_a_dead_letter(consume, fifo):
+    world = Fakes(fifo=fifo)
+    sent = world.send()
+    consume(world, raising(*[wait(1)] * 3), max_receive_count=3)
+    assert world.dead_lettered() == [(sent.sqs_message_id, "Waiting")]
+    assert (world.row(sent).state, world.effects(sent)) == ("DEAD_LETTERED", 0)
+    [error] = world.telemetry.events("error")
+    assert "maximum receive count" in error
+
+
+def test_a_receive_count_that_was_raised_on_the_queue_lets_the_wait_continue(consume):
+    world = Fakes()
+    sent = world.send()
+    consume(world, raising(*[wait(1)] * 4), max_receive_count=3, read_limits=lambda: QueueLimits(receives=5))
+    assert world.effects(sent) == 1
+
+
+@pytest.mark.parametrize(
+    "errors, code",
+    [
+        ([wait(3000)], None),
+        ([wait(3590)], "Waiting"),
+        ([wait(1500)] * 3, "Waiting"),
+        ([RetryLater("confidential", seconds=3000)], None),
+        ([RetryLater("confidential", seconds=7200)], "HandlerFailed"),
+    ],
+)
+def test_only_a_delay_that_would_outlast_the_retention_ends_as_a_dead_letter(consume, errors, code):
+    world = Fakes()
+    sent = world.send()
+    began = world.clock.now()
+    consume(world, raising(*errors), read_limits=lambda: QueueLimits(retention_seconds=3600))
+    assert world.dead_lettered() == ([(sent.sqs_message_id, code)] if code else [])
+    assert world.effects(sent) == (0 if code else 1)
+    assert world.clock.now() - began < 3600
+    assert "confidential" not in str(world.telemetry.lines)
+
+
+@pytest.mark.parametrize("seconds, requests", [(10, 0), (3000, 1)])
+def test_short_waits_cost_no_request_and_long_ones_share_one(seconds, requests):
+    world = Fakes()
+    for _ in range(3):
+        world.send()
+    read_limits = Mock(return_value=QueueLimits())
+    world.deliver(world.consumer(raising(*[wait(seconds)] * 3), read_limits=read_limits))
+    assert (world.telemetry.counts["Waiting"], read_limits.call_count) == (3, requests)
+
+
+def test_without_a_dlq_a_wait_is_never_ended(consume):
+    world = Fakes(fifo=True)
+    sent = world.send()
+    consume(world, raising(wait(7200)), dead_letter=False, read_limits=lambda: QueueLimits(3600, 1))
+    assert (world.effects(sent), world.telemetry.events("error")) == (1, [])
 
 
 def test_failures_between_waits_still_count(consume):
