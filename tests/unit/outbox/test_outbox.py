@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
+from enum import Enum
 from pathlib import Path
 from typing import Any
 
@@ -779,3 +781,34 @@ def test_a_row_key_is_derived_from_the_destination_tenant_and_event_id() -> None
     assert world.stage("o-1") == key
     assert world.row("o-1").event_type == EVENT_TYPE
     assert not object_keys.is_name(tables.outbox_group_key(destination="a", group_id="g").partition("#")[0])
+
+
+@pytest.mark.parametrize("fifo, spelling", [(True, "invoices"), (False, "Target.INVOICES")])
+def test_an_enum_member_can_name_the_destination(fifo, spelling):
+    target = Enum("Target", {"INVOICES": "invoices"}, type=str)
+    world = OutboxWorld(fifo=fifo)
+    outbox = world.outbox()
+    with outbox.transaction() as tx:
+        outbox.stage(event_of("o-1", group="g" if fifo else None), tx, destination=target.INVOICES)
+    world.deliver()
+    key = world.key("o-1", spelling)
+    assert world.table.rows([key])[key].state == "SENT"
+
+
+def test_with_a_transaction_for_each_event_a_repeat_drops_no_other_event():
+    world = OutboxWorld()
+    world.stage("o-1")
+    outbox = world.outbox()
+
+    def place(*orders):
+        with outbox.transaction() as tx:
+            for order in orders:
+                place_order(outbox, tx, order)
+
+    with pytest.raises(AlreadyStaged, match="each unrelated event its own transaction"):
+        place("o-2", "o-1", "o-3")
+    assert world.states() == ["PENDING"]
+    for order in ("o-2", "o-1", "o-3"):
+        with suppress(AlreadyStaged):
+            place(order)
+    assert world.states() == ["PENDING"] * 3
