@@ -8,7 +8,9 @@ import pytest
 
 from claim_check.aws import item_queues
 from claim_check.aws.dynamodb import transact
+from claim_check.aws.ledger_table import DynamoDbLedger
 from claim_check.dynamodb.transaction import TableWrite
+from claim_check.ingest.ledger import LedgerRow
 from tests.support.worker_world import PATIENCE_SECONDS
 
 
@@ -58,3 +60,16 @@ def test_a_failed_request_frees_its_items():
     with pytest.raises(ZeroDivisionError):
         send(lambda: 1 / 0, "total")
     assert send(lambda: None, "total") is None
+
+
+@pytest.mark.usefixtures("patient")
+def test_an_ingest_commits_different_objects_together():
+    both_sent = threading.Barrier(2, timeout=PATIENCE_SECONDS)
+    ledger = DynamoDbLedger(SimpleNamespace(transact_write_items=lambda **_: both_sent.wait()), "ledger")
+
+    def commit(key):
+        row = LedgerRow(bucket="b", key=key, state="PRESENT", revision=key)
+        return ledger.write(row, seen=None, writes=[TableWrite(action="Delete", table="files", key={"pk": key})])
+
+    with ThreadPoolExecutor(2) as pool:
+        assert list(pool.map(commit, "ab")) == [None, None]
