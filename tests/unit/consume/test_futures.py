@@ -1,7 +1,7 @@
 """A message whose handler returns futures isn't completed until their work has run."""
 
 import asyncio
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 
 import pytest
 
@@ -138,3 +138,22 @@ def test_a_pending_future_is_canceled_at_the_deadline():
     with pytest.raises(DeadlineExceeded):
         synchronous(lambda *_: queued)(None, Transaction(Deadline(Runtime(), 0.01)))
     assert queued.cancelled()
+
+
+def test_a_failure_in_a_returned_map_fails_the_message():
+    def handle(_, tx):
+        with ThreadPoolExecutor(2) as pool:
+            return {"results": pool.map(lambda work: work(), [lambda: book(tx), reject])}
+
+    result = run(handle)
+    assert (result.dead_lettered, list(result.writes)) == ("InvalidPayload", [])
+
+
+def test_a_returned_map_is_finished_and_keeps_its_results():
+    class LatePool(Executor):
+        submit = staticmethod(Late)
+
+    pending = [1, 2]
+    returned = synchronous(lambda: {"results": LatePool().map(pending.pop, [0, 0])})()
+    assert pending == []
+    assert sorted(returned["results"]) == [1, 2]
