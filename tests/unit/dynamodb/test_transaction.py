@@ -138,6 +138,15 @@ def test_an_item_over_400_kb_is_rejected_immediately(tx: Transaction) -> None:
     assert len(tx.writes) == 2
 
 
+@pytest.mark.parametrize("written, compared", [(1, True), (False, 0), ({"a": [1]}, {"a": [True]})])
+def test_a_placeholder_cannot_be_both_a_number_and_a_boolean(tx, written, compared):
+    condition = Condition(expression="active = :v", values={":v": compared})
+    with pytest.raises(TransactionLimit, match="placeholder :v has two meanings"):
+        tx.update(DOCUMENTS, {"pk": "1"}, "SET n = :v", values={":v": written}, condition=condition)
+    tx.update(DOCUMENTS, {"pk": "1"}, "SET n = :v", values={":v": compared}, condition=condition)
+    assert len(tx.writes) == 1
+
+
 def test_a_placeholder_with_two_different_values_is_rejected(tx: Transaction) -> None:
     condition = Condition(expression="v < :v", values={":v": 2})
     with pytest.raises(TransactionLimit, match="placeholder :v has two meanings"):
