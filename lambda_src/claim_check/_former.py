@@ -49,12 +49,17 @@ def _library_name(module: str, name: str) -> object:
     return load("modules").attribute(module, name)
 
 
-def forward(module: str, attribute: _Lookup = _library_name) -> None:
-    """Make a module resolve its deprecated names. Call this after defining the module's own ``__getattr__``, if any."""
+def forward(module: str, attribute: _Lookup = _library_name, *, was_split: bool = False) -> None:
+    """Make a module resolve its deprecated names. Call this after defining the module's own ``__getattr__``, if any.
+
+    With ``was_split``, ``import *`` includes the names that have moved to other modules.
+    """
     namespace = vars(sys.modules[module])
     own_lookup = namespace.get("__getattr__")
 
     def lookup(name: str) -> object:
+        if was_split and name == "__all__":
+            return load("modules").names_before_split(module)
         if own_lookup is not None:
             try:
                 return own_lookup(name)

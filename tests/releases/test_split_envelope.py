@@ -29,3 +29,10 @@ def test_an_old_path_gives_the_same_object(old_path, home):
 
 def test_an_old_pickle_finds_its_class():
     assert pickle.loads(b"cclaim_check.messages.envelope\nClaim\n.") is Claim  # noqa: S301 - a constant
+
+
+@pytest.mark.parametrize("old_path", ["claim_check.envelope", "claim_check.messages.envelope"])
+def test_a_star_import_has_the_moved_names(old_path):
+    names = {}
+    exec(f"from {old_path} import *", names)  # noqa: S102 - a function can't contain this statement
+    assert names.keys() >= {"Envelope", "InvalidEnvelope", *" ".join(NEW_HOMES.values()).split()}

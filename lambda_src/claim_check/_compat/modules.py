@@ -42,6 +42,12 @@ def attribute(module: str, name: str) -> object:
     return pkgutil.resolve_name(path)
 
 
+def names_before_split(module: str) -> list[str]:
+    """Return the names that ``import *`` takes from a module that was split."""
+    remaining = [name for name in vars(import_module(module)) if not name.startswith("_")]
+    return sorted({*remaining, *SPLIT_MODULES[_short(module)]})
+
+
 def spec_of(module: str) -> ModuleSpec | None:
     """Return the import spec for a deprecated module, or None if no release had that module."""
     short = _short(module)

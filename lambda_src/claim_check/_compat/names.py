@@ -194,6 +194,11 @@ MOVED_MODULES: Final = {
 
 SPLIT_MODULES: Final = {
     "messages.envelope": {
+        **_moved("errors", "InvalidEnvelope UnsupportedVersion UntrustedReference"),
+        **_moved(
+            "wire_format",
+            "COMPRESSED_ENVELOPE_VERSION Compression ENVELOPE_VERSION FOR_ALL_ENDPOINTS GZIP OrdinaryDomainRef",
+        ),
         **_moved("messages.json_fields", "INTEGER_MAX NOT_XML TEXT_MAX_LENGTH dump format_time parse_time"),
         **_moved(
             "messages.payload_kinds",

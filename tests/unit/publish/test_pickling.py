@@ -10,6 +10,7 @@ import pytest
 import claim_check
 from claim_check import Event, Producer, Published, Unpublished, errors
 from claim_check.consume.retry_time import ScheduledRetry
+from claim_check.foreign import RawMessage
 from claim_check.messages.event import has_encoded_json
 from claim_check.payloads.room import StartOver
 from claim_check.payloads.writer import PayloadWriter
@@ -88,3 +89,9 @@ def test_publish_results_equal_the_originals_after_pickling_and_unpickling(mappi
     assert published == results[:3]
     assert [result.envelope for result in published] == [result.envelope for result in results[:3]]
     assert (type(unpublished.error), str(unpublished.error)) == (type(results[3].error), str(results[3].error))
+
+
+def test_a_raw_message_loads_with_or_without_an_id():
+    of_0_15 = b"\x80\x02cclaim_check.foreign.decoder\nRawMessage\n)\x81](X\x02\x00\x00\x00hi}eb."
+    loaded = map(pickle.loads, [of_0_15, pickle.dumps(RawMessage("hi", id="m-1"))])
+    assert [(message.body, message.id) for message in loaded] == [("hi", ""), ("hi", "m-1")]
