@@ -89,7 +89,8 @@ class _Ledger:
         return self.former.row(bucket=bucket, key=key)
 
     def rows(self, *, bucket: str, prefix: str, start_after: str) -> Iterator[LedgerRow]:
-        return iter(self.former.rows(bucket=bucket, prefix=prefix, start_after=start_after))
+        rows: Iterator[LedgerRow] = iter(self.former.rows(bucket=bucket, prefix=prefix, start_after=start_after))
+        return rows
 
 
 @dataclass(frozen=True)

@@ -87,7 +87,8 @@ def to_event(invocation: object, *, message_id: str) -> Event:
             fix="publish it in your own process with claim_check.Producer, which streams files of any size",
         )
     defaults = {"tenant_id": "", "event_type": "", "content_type": _PAYLOADS[kind], "message_id": message_id}
-    return Event(**(defaults | event_fields(document)), payload=content, sensitive=sensitive)
+    arguments: dict[str, Any] = defaults | event_fields(document)
+    return Event(**arguments, payload=content, sensitive=sensitive)
 
 
 def payload_warning(invocation: Mapping[str, Any]) -> str | None:
