@@ -47,7 +47,7 @@ def under(header, *lines):
 
 
 def random_step(rng):
-    insert = f"connection.execute('INSERT INTO number VALUES ({rng.randrange(6)})')"
+    insert = f"connection.execute('INSERT INTO number VALUES ({rng.randrange(6)})')"  # noqa: S608 - a number
     error = rng.choice(["psycopg.IntegrityError", "psycopg.Error"])
     weights = {
         insert: 2,
