@@ -2,6 +2,7 @@
 
 from collections import Counter
 
+from claim_check import RetryLater
 from claim_check_ops.dlq import redrive_views
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.report import Report
@@ -32,3 +33,13 @@ def test_a_rerun_does_not_suggest_a_source_queue():
     report = Report(run="1", other_queues=Counter(former=1))
     assert "--source-queue" in redrive_views.report_lines(report)[-1]
     assert redrive_views.report_lines(report, "rerun")[-1].endswith("former (1).")
+
+
+def test_a_canary_that_waits_is_not_blamed_on_the_consumer():
+    def wait(_message, _tx):
+        raise RetryLater("not yet", seconds=300, waiting=True)
+
+    world = DlqWorld()
+    world.dead()
+    stopped = world.redrive_with(wait).stopped
+    assert ("what it's waiting for" in stopped, "consumer is running" in stopped) == (True, False)
