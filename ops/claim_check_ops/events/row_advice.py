@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox.rows import is_overdue, is_paused, last_reason
 from claim_check.errors import WAITING
@@ -13,6 +13,9 @@ from claim_check_ops.shell.terminal import iso
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.settings import ConsumerSettings
+
+MAY_BE_MOVED: Final = "SQS may have moved an unfinished event's message to the DLQ, where it isn't retried"
+"""Only the DLQ can tell, because such a move doesn't change the event's row."""
 
 
 def after_skip(row: InboxRow) -> str:

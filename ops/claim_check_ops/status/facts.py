@@ -8,6 +8,8 @@ from datetime import timedelta
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
+from claim_check.consume.inbox.rows import can_be_rerun, is_paused, is_waiting
+
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
@@ -207,11 +209,23 @@ class QueueFacts:
         return minutes
 
     @property
+    def row_ages(self) -> list[float]:
+        """How long the message of each unfinished row has been in the queue."""
+        return [self.now - _queued_since(row) for row in self.rows]
+
+    @property
     def oldest_seconds(self) -> float | None:
         """The age of the oldest message, according to the inbox rows and the latest queue metric."""
-        ages = [self.now - row.first_seen_at for row in self.rows]
-        ages += self.metrics.oldest_age[-1:]
-        return max(ages, default=None)
+        return max([*self.row_ages, *self.metrics.oldest_age[-1:]], default=None)
+
+
+def _queued_since(row: InboxRow) -> float:
+    """Estimate when a row's message was sent. A row doesn't record when it was redriven, so its last change is used.
+
+    One that has failed again keeps its whole age, or else its retries would make it look new forever.
+    """
+    has_failed = row.state == "FAILED" and not is_paused(row) and not is_waiting(row)
+    return row.updated_at if can_be_rerun(row) or (row.redriven and not has_failed) else row.first_seen_at
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

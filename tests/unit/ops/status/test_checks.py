@@ -207,6 +207,7 @@ def test_handler_that_mostly_publishes_to_its_own_queue_is_reported_as_a_loop(
 def test_missing_queue_does_not_hide_other_findings() -> None:
     found = seen(row("FAILED", "a", updated_at=START - 3601), queues={DLQ: VISIBLE}, missing=QUEUE)
     assert [(one.severity, one.what.partition(":")[0]) for one in found.findings] == [
+        ("note", "SQS may have moved an unfinished event's message to the DLQ, where it isn't retried"),
         ("problem", "1 message is stuck"),
         ("problem", "dead-lettered messages"),
         ("unknown", "queue unknown"),
@@ -493,3 +494,20 @@ def test_stalled_queue_warning_mentions_skipped_messages_if_the_inbox_scan_was_c
     monkeypatch.setattr(lookup, "MAX_ROWS", 1)
     found = after_a_skip(row("COMPLETED", "a"), row("COMPLETED", "b"), row("COMPLETED", "c", last_code="Skipped"))
     assert any("if you just skipped one, its group continues within 15 minutes" in what for what in problems(found))
+
+
+@pytest.mark.parametrize(
+    "state, code, attempts, expected",
+    [
+        ("IN_PROGRESS", "HandlerFailed", 1, "healthy"),
+        ("IN_PROGRESS", "HandlerCrashed", 1, "healthy"),
+        ("FAILED", "Paused", 0, "healthy"),
+        ("FAILED", "Waiting", 0, "healthy"),
+        ("FAILED", "Rerun", 0, "healthy"),
+        ("IN_PROGRESS", "HandlerCrashed", 2, "unhealthy"),
+        ("FAILED", "Unavailable", 0, "unhealthy"),
+    ],
+)
+def test_an_old_event_that_was_redriven_is_healthy_until_it_fails_again(state, code, attempts, expected):
+    redriven = row(state, "a", redriven=1, last_code=code, attempts=attempts, first_seen_at=START - 86_400)
+    assert seen(redriven, queues={QUEUE: IN_FLIGHT}).state == expected
