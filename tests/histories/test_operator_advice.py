@@ -192,6 +192,22 @@ def test_an_outbox_message_whose_payload_is_gone_keeps_its_place_in_its_group(ac
     assert results(system) == [["a", "b"]] * 2
 
 
+def test_erasing_a_file_in_a_versioned_bucket_removes_its_content_and_keeps_other_uploads(account, system):
+    system.deploy(once_per="upload")
+    system.upload(file_of("1"))
+    (event,) = system.report("find --tenant", TENANT)["events"]
+    system.upload(file_of("2"))
+    (row,) = system.report("inbox show --tenant", TENANT, event["eventId"])["rows"]
+
+    report = json.loads(account.cli("erase --go --reveal --json --tenant", TENANT, "--id", event["eventId"]).stdout)
+    bucket, _, key = report["sendersObjects"][0].removeprefix("s3://").partition("/")
+    version = {"VersionId": row["payloadVersion"]} if "the versions that hold" in report["notDeleted"][0] else {}
+    s3_client = account.aws.s3
+    s3_client.delete_object(Bucket=bucket, Key=key, **version)
+    assert len(s3_client.list_object_versions(Bucket=bucket)["Versions"]) == 1
+    assert s3_client.get_object(Bucket=bucket, Key=key)["Body"].read() == file_of("2")
+
+
 def test_a_tenant_that_is_erased_after_its_backlog_blocks_no_group_and_leaves_nothing(account, system, store_url):
     system.deploy(store_url, on_poison="block")
     system.pause("billing")
