@@ -19,15 +19,17 @@ if TYPE_CHECKING:
     from claim_check.settings import ConsumerSettings
 
 _SQS_MIN_RETENTION_SECONDS: Final = 60
-_REFRESH_SECONDS: Final = 300
+
+_REFRESH_SECONDS: Final = 30
+"""How long one reading of the limits lasts. It's short, because an operator may raise a limit and then redrive."""
 
 _MARGIN_FRACTION: Final = 0.01
 _MAX_MARGIN_SECONDS: Final = 900
 """A delivery can be late, so a delay must leave a margin: a fraction of the retention, up to this maximum."""
 
-_WAITED_TOO_LONG: Final = (
-    "the next delay would have outlasted the queue's retention. Fix: check what the handler is waiting for, and then "
-    "redrive the message; to wait longer, raise the queue's retention. The delay came from {}"
+_TOO_LATE: Final = (
+    "SQS could have deleted the message before its next attempt, because the queue's retention was ending. Fix: check "
+    "what it's waiting for, and then redrive it, which restarts the retention"
 )
 
 
@@ -58,15 +60,21 @@ class WaitLimits:
             return None
         limits = self._current_limits()
         if reason.is_wait and delivery.receive_count >= limits.receives:
-            return replace(reason, text=WAITED_TOO_OFTEN, is_wait=False)
+            return _final(reason, WAITED_TOO_OFTEN)
         margin = min(limits.retention_seconds * _MARGIN_FRACTION, _MAX_MARGIN_SECONDS)
+        if not reason.is_wait:  # like any other failure, it may be retried quickly until the end
+            margin = min(margin, delay)
         if age + delay + margin >= limits.retention_seconds:
-            return replace(reason, text=_WAITED_TOO_LONG.format(reason.text), is_wait=False)
+            return _final(reason, _TOO_LATE)
         return None
 
     def _current_limits(self) -> QueueLimits:
         """Return the queue's own limits, which can differ from the settings, or else the last known ones."""
-        if self._now() - self._read_at >= _REFRESH_SECONDS and (limits := self._read_limits()):
-            self._limits = limits
+        if self._now() - self._read_at >= _REFRESH_SECONDS:
+            self._limits = self._read_limits() or self._limits
             self._read_at = self._now()
         return self._limits
+
+
+def _final(reason: Reason, explanation: str) -> Reason:
+    return replace(reason, text=f"{explanation} ({reason.text})", is_wait=False)

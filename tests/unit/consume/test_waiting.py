@@ -77,6 +77,7 @@ def test_a_receive_count_that_was_raised_on_the_queue_lets_the_wait_continue(con
         ([wait(3590)], "Waiting"),
         ([wait(1500)] * 3, "Waiting"),
         ([RetryLater("confidential", seconds=3000)], None),
+        ([wait(3560), RetryLater("confidential", seconds=10)], None),
         ([RetryLater("confidential", seconds=7200)], "HandlerFailed"),
     ],
 )
@@ -91,12 +92,25 @@ def test_only_a_delay_that_would_outlast_the_retention_ends_as_a_dead_letter(con
     assert "confidential" not in str(world.telemetry.lines)
 
 
+def test_a_redrive_uses_a_retention_that_was_just_raised():
+    world = Fakes()
+    sent = world.send()
+    read_limits = Mock(side_effect=[QueueLimits(3600), QueueLimits(86_400)])
+    consumer = world.consumer(raising(wait(7200), wait(7200)), read_limits=read_limits)
+    world.deliver(consumer)
+    world.clock.advance(60)
+    assert len(world.redrive()) == 1
+    world.settle(lambda: consumer)
+    assert world.effects(sent) == 1
+
+
+@pytest.mark.parametrize("limits", [QueueLimits(), None])
 @pytest.mark.parametrize("seconds, requests", [(10, 0), (3000, 1)])
-def test_short_waits_cost_no_request_and_long_ones_share_one(seconds, requests):
+def test_short_waits_cost_no_request_and_long_ones_share_one(seconds, requests, limits):
     world = Fakes()
     for _ in range(3):
         world.send()
-    read_limits = Mock(return_value=QueueLimits())
+    read_limits = Mock(return_value=limits)
     world.deliver(world.consumer(raising(*[wait(seconds)] * 3), read_limits=read_limits))
     assert (world.telemetry.counts["Waiting"], read_limits.call_count) == (3, requests)
 
