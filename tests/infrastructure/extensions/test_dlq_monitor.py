@@ -7,9 +7,11 @@ from typing import Any
 
 import aws_cdk as cdk
 import pytest
+from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_s3 as s3
+from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import (
@@ -26,7 +28,17 @@ from claim_check_cdk import (
     UploadApi,
 )
 from claim_check_cdk.extensions.dlq_monitor import DEAD_LETTERS_HANDLER
-from tests.support.templates import findings, imported_queue, make_stack, only, resources, statements
+from tests.support.templates import (
+    findings,
+    imported_queue,
+    make_stack,
+    only,
+    resources,
+    statements,
+    unbundled_stack,
+    warnings_of,
+    without_function,
+)
 
 HOUR, DAY = 3600, 86_400
 ARCHIVED = "/messages/*"
@@ -226,6 +238,35 @@ def test_two_archives_share_a_bucket_each_with_its_own_rule() -> None:
     assert len({str(rule["Prefix"]) for rule in rules}) == len({rule["Id"] for rule in rules}) == 4
 
 
+@pytest.mark.parametrize("has_advised_rule", [False, True])
+def test_an_archive_bucket_in_a_shared_stack_needs_a_rule_from_its_owner(has_advised_rule):
+    shared = unbundled_stack()
+    bucket = s3.Bucket(shared, "Shared", encryption_key=kms.Key(shared, "Key"))
+    if has_advised_rule:
+        bucket.add_lifecycle_rule(prefix="messages/", expiration=cdk.Duration.days(30))
+    Parts(cdk.Stack(shared.node.root, "Service"), archive=ArchiveOptions(bucket=bucket))
+    assert len(warnings_of(shared, "archive-retention")) == (0 if has_advised_rule else 1)
+
+
+def test_an_archive_bucket_in_a_shared_stack_gets_rules_for_a_named_dlq():
+    shared = unbundled_stack()
+    stack = cdk.Stack(shared.node.root, "Service")
+    dlq = sqs.Queue(stack, "Dlq", queue_name="failed")
+    Parts(stack, queue={"dead_letter_queue": dlq}, archive=ArchiveOptions(bucket=s3.Bucket(shared, "Shared")))
+    rules = rules_of(bucket_of(Template.from_stack(shared), "Shared"))
+    assert [rule["Prefix"] for rule in rules] == ["messages/failed/", "letters/failed/"]
+
+
+def test_an_archive_bucket_in_another_stack_gets_rules_if_they_cause_no_cycle():
+    stack = unbundled_stack()
+    nested = cdk.NestedStack(stack, "Nested")
+    Parts(stack, archive=ArchiveOptions(bucket=s3.Bucket(nested, "Shared")))
+    archive = ArchiveOptions(bucket=s3.Bucket(stack, "Shared"))
+    monitoring = cdk.Stack(stack.node.root, "Monitoring")
+    DlqMonitor(monitoring, "Monitor", queue=MessageQueue(stack, "Other"), consumer_name="other", archive=archive)
+    assert [len(rules_of(bucket_of(Template.from_stack(one), "Shared"))) for one in (stack, nested)] == [2, 2]
+
+
 def test_an_imported_archive_bucket_gets_a_warning_about_its_lifecycle_rules() -> None:
     stack = make_stack()
     Parts(stack, archive=ArchiveOptions(bucket=s3.Bucket.from_bucket_name(stack, "Theirs", "their-letters")))
@@ -367,6 +408,17 @@ def test_the_monitor_reads_the_inbox_instead_of_a_dlq_when_poison_messages_block
     ]
     assert "CLAIM_CHECK_DLQ_URL" not in variables_of(template)
     assert {"StuckWork"} == {"StuckWork", "DeadLetterRetention"} & made.alarms.keys()
+
+
+def test_a_monitor_warns_only_if_its_inbox_is_certainly_not_its_consumers():
+    stack = unbundled_stack()
+    right, wrong, unknown = (without_function(stack, name) for name in ("Right", "Wrong", "Unknown"))
+    table = dynamodb.Table.from_table_name(stack, "Table", cdk.Fn.import_value("inbox"))
+    imported = InboxTable(stack, "Imported", table=table, time_to_live=cdk.Duration.days(39))
+    for pipeline, inbox in ((right, right.inbox), (wrong, right.inbox), (unknown, imported)):
+        DlqMonitor(pipeline, "Monitor", queue=pipeline.queue, inbox=inbox, consumer_name=pipeline.consumer_name)
+    (warning,) = warnings_of(stack, "monitored-consumer")
+    assert "'Stack/Wrong'" in warning
 
 
 # --- Refusals -------------------------------------------------------------------------------------------------------
