@@ -17,6 +17,7 @@ from aws_cdk.assertions import Template
 from claim_check.settings import ReconcilerSettings
 from claim_check_cdk import (
     ClaimCheckPipeline,
+    ForeignMessages,
     InboxTable,
     InvalidSettingsError,
     MessageQueue,
@@ -26,7 +27,7 @@ from claim_check_cdk import (
     WebhookDelivery,
 )
 from claim_check_cdk.extensions.reconciler import RECONCILER_HANDLER
-from tests.support.templates import findings, make_stack, resources, statements
+from tests.support.templates import findings, make_stack, resources, statements, unbundled_stack, warnings_of
 
 HOUR, DAY = 3600, 86_400
 
@@ -346,3 +347,26 @@ def test_stacks_with_the_same_name_in_two_accounts_keep_the_same_service_name() 
         for account in ("111111111111", "222222222222")
     ]
     assert services == ["Sales/Reconciler"] * 2
+
+
+def warnings_with_foreign_reader(read_prefix, *, is_listed=False, **options):
+    stack = unbundled_stack()
+    owner = make_pipeline(stack)
+    foreign = ForeignMessages(buckets=[owner.bucket.bucket], prefix=read_prefix, any_tenant="{" not in read_prefix)
+    reader = make_pipeline(stack, "Reader", foreign=foreign)
+    consumers = [owner, reader] if is_listed else [owner]
+    keep = cdk.Duration.days(7)
+    Reconciler(stack, "Reconciler", bucket=owner.bucket, consumers=consumers, keep_completed=keep, **options)
+    return [warning for warning in warnings_of(stack, "keep-completed") if "not listed" in warning]
+
+
+@pytest.mark.parametrize("prefix", ["", "payloads/{tenant}/"])
+def test_keep_completed_warns_of_a_foreign_reader_until_it_is_listed(prefix):
+    (warning,) = warnings_with_foreign_reader(prefix)
+    assert "Stack/Reader" in warning
+    assert warnings_with_foreign_reader(prefix, is_listed=True) == []
+
+
+@pytest.mark.parametrize("prefix", ["exports/", "{tenant}/exports/"])
+def test_keep_completed_ignores_a_foreign_reader_of_other_keys(prefix):
+    assert warnings_with_foreign_reader(prefix) == []
