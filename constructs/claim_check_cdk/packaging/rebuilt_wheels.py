@@ -44,6 +44,8 @@ class RebuiltWheel:
                 f"generate {self.listed_in} again with uv pip compile {upgrade}, or replace its hash in that file with "
                 f"sha256:{_hash_of(self.path, 'sha256')}"
             )
+        elif self.lock.origin.suffix in {".in", ".txt"}:  # Only a URL in that file can have stated the hash.
+            fix = f"end its URL in {self.lock.origin} with #sha256={_hash_of(self.path, 'sha256')}"
         return (
             f"The wheel {self.path} has changed since it was locked, so its new code isn't deployed. Fix: if you "
             f"rebuilt it, {fix}."

@@ -30,9 +30,11 @@ def unfit_for_runtime(folder: Path, runtime: str) -> list[str]:
 
 
 def unfit_for_architecture(folder: Path, architecture: str) -> list[str]:
-    """Return the packages in a folder that weren't compiled for an architecture, ``arm64`` or ``x86_64``."""
+    """Return the packages in a folder that weren't compiled for Linux on ``arm64`` or ``x86_64``."""
     machine = "aarch64" if architecture == "arm64" else architecture
-    return _without_tag(folder, lambda tag: tag.platform == "any" or machine in tag.platform)
+    return _without_tag(
+        folder, lambda tag: tag.platform == "any" or ("linux" in tag.platform and machine in tag.platform)
+    )
 
 
 def _without_tag(folder: Path, fits: Callable[[_Tag], bool]) -> list[str]:

@@ -12,11 +12,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from claim_check_cdk import ClaimCheckFunction
 from claim_check_cdk.packaging import bundling, uv
 from claim_check_cdk.packaging.bundling import BundlingError, bundle, has_function
 from claim_check_cdk.packaging.rebuilt_wheels import rebuilt_wheels
 from claim_check_cdk.packaging.requirements import Lock
 from claim_check_cdk.packaging.wheels import versions_in
+from tests.support.templates import make_stack, warnings_of
 from tests.support.wheels import make_wheel, write_files
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("runtime")]
@@ -232,6 +234,25 @@ def test_a_function_gets_the_members_that_it_needs_and_their_dependencies(projec
     asset = billing(project)
     assert set(versions_in(asset.path)) == {"rates", "shared", "codec", "tiny-dependency"}
     assert asset.warnings == ()
+
+
+def test_the_uv_project_variable_does_not_select_another_projects_packages(project, tmp_path, monkeypatch):
+    run_uv("lock", workspace(project))
+    add_member(tmp_path / "other", "other")
+    run_uv("lock", tmp_path / "other")
+    monkeypatch.setenv("UV_PROJECT", str(tmp_path / "other"))
+    assert set(versions_in(billing(project).path)) == {"rates", "tiny-dependency"}
+
+
+def test_a_secret_is_reported_if_a_members_wheel_includes_it(project):
+    run_uv("lock", workspace(project))
+    write_files(project / "packages/rates", {"src/rates/.env": "", "unpackaged.env": ""})
+    code = write_files(project / "packages/billing/src", {"main.py": "handle = print"})
+    stack = make_stack()
+    ClaimCheckFunction(stack, "Function", handler="main.handle", handler_package=code)
+    (warning,) = warnings_of(stack, "likely-secret")
+    assert str(Path("rates/.env")) in warning
+    assert "unpackaged" not in warning
 
 
 def test_an_edit_to_a_member_is_deployed_without_locking_again(project):

@@ -110,6 +110,48 @@ def test_uvs_constraints_and_overrides_apply_only_through_the_lock_file(wheelhou
     assert installed(project / "uv.lock") == {"imaging": "1.0", "codec": "1.0", **OURS}
 
 
+def url_of(wheelhouse, name):
+    wheel = wheelhouse / f"{name}-1.0-py3-none-any.whl"
+    return f"{name} @ {wheel.as_uri()}#sha256={hashlib.sha256(wheel.read_bytes()).hexdigest()}"
+
+
+def test_pip_freeze_output_with_one_hashed_url_is_installed_and_verified(tmp_path, wheelhouse):
+    file = project_with(tmp_path / "project", "requirements.txt", "codec==1.0", url_of(wheelhouse, "imaging"))
+    assert installed(file) == {"imaging": "1.0", "codec": "1.0", **OURS}
+    make_wheel(wheelhouse, "imaging", body="VALUE = 'replaced'")
+    with pytest.raises(BundlingError, match="has changed since") as refused:
+        installed(file, build_dir=tmp_path / "empty")
+    file.write_text(re.sub(r"#sha256=\w+", re.search(r"#sha256=\w+", str(refused.value))[0], file.read_text()))
+    assert "replaced" in (bundle(requirements_lock=file).path / "imaging" / "__init__.py").read_text()
+
+
+def test_a_file_of_hashed_urls_is_installed_as_it_is(tmp_path, wheelhouse):
+    lines = ["--no-index", url_of(wheelhouse, "imaging"), "colors==1.0 ; os_name == 'nt'"]
+    assert installed(project_with(tmp_path / "project", "requirements.txt", *lines)) == {"imaging": "1.0", **OURS}
+
+
+@pytest.mark.parametrize(
+    "line, is_reported",
+    [
+        *[(line, True) for line in ("Imaging[fast] == 2.0 --hash=sha256:0", "imaging>=1,<1.4", "imaging~=1.3.0")],
+        *[(line, False) for line in ("imaging==1.4.0", "imaging==1.*", "imaging~=1.3", "imaging!=1.3.*", "imaging")],
+        *[(line, False) for line in ("imaging>=1.4rc1", "imaging==2.0 ; os_name == 'nt'", "pytest==8.0")],
+    ],
+)
+def test_a_vendored_version_is_reported_if_the_requirements_exclude_it(tmp_path, line, is_reported):
+    root = write_files(tmp_path / "code", {"requirements.txt": line, "imaging-1.4.dist-info/METADATA": ""})
+    assert ["imaging 1.4" in warning for warning in bundle(root=root).warnings] == [True] * is_reported
+
+
+@pytest.mark.parametrize("supported, count", [("==3.11.*", 1), (">=3.11.2,<3.14", 1), (">=3.11.2", 0)])
+def test_a_uv_lock_that_excludes_the_runtime_is_reported(tmp_path, supported, count):
+    file = project_with(tmp_path / "project", "uv.lock", "codec")
+    for part in (file, file.with_name("pyproject.toml")):
+        part.write_text(part.read_text().replace(">=3.11", supported))
+    assert len(bundle(requirements_lock=file, python_version="3.14").warnings) == count
+    assert bundle(requirements_lock=file, python_version="3.11").warnings == ()
+
+
 def test_paths_are_relative_to_the_requirements_file(tmp_path) -> None:
     links = "links"
     lines = f"-e .\n--find-links {links}\nlinked\n./vendor/private-1.0-py3-none-any.whl\n"

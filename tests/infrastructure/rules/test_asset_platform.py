@@ -1,4 +1,4 @@
-"""Synthesis warns if a function's runtime or architecture changes after its compiled packages were installed."""
+"""Synthesis warns if a function's compiled packages were installed for another runtime or architecture."""
 
 import aws_cdk as cdk
 import jsii
@@ -21,9 +21,9 @@ class CompanyRuntime:
             node.runtime = "python3.13"
 
 
-def code_with(folder, tags):
+def code_with(folder, tags, name="fast"):
     wheel = "".join(f"Tag: {tag}\n" for tag in tags.split())
-    return write_files(folder, {"billing.py": "def handle(event, context): ...", "fast-1.0.dist-info/WHEEL": wheel})
+    return write_files(folder, {"billing.py": "def handle(event, context): ...", f"{name}-1.0.dist-info/WHEEL": wheel})
 
 
 def store_in(stack):
@@ -35,6 +35,7 @@ def store_in(stack):
     [
         ("py2-none-any py3-none-any", [11, 12, 13, 14], ["arm64", "x86_64"]),
         (COMPILED, [14], ["arm64"]),
+        ("cp314-cp314-macosx_10_13_x86_64", [14], []),
         ("cp313-abi3-manylinux2014_x86_64", [13, 14], ["x86_64"]),
         ("cp39-abi3-manylinux_2_28_aarch64", [12, 13, 14], ["arm64"]),
         ("py3-none-manylinux_2_28_aarch64.manylinux_2_17_aarch64", [11, 12, 13, 14], ["arm64"]),
@@ -93,3 +94,23 @@ def test_a_library_layer_is_checked_if_it_has_the_driver(has_store, keeps_layer,
         function.node.default_child.add_property_deletion_override("Layers")
     cdk.Aspects.of(stack).add(CompanyRuntime())
     assert len(warnings_of(stack, "asset-platform")) == count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "name, tag, options, expected",
+    [
+        ("fast", "cp314-cp314-manylinux2014_x86_64", {}, ["architecture = arm64"]),
+        ("fast", "cp314-cp314-manylinux2014_x86_64", {"architecture": lambda_.Architecture.X86_64}, []),
+        ("fast", "cp311-cp311-manylinux2014_aarch64", {}, ["runtime = python3.14"]),
+        ("MarkupSafe", "cp311-cp311-manylinux2014_x86_64", {}, []),
+    ],
+)
+def test_a_vendored_package_is_reported_if_it_needs_another_platform(tmp_path, name, tag, options, expected):
+    stack = make_stack()
+    code = code_with(tmp_path, tag, name)
+    options = {"runtime": lambda_.Runtime("python3.14", lambda_.RuntimeFamily.PYTHON), **options}
+    ClaimCheckFunction(stack, "Billing", handler="billing.handle", handler_package=code, function_options=options)
+    warnings = warnings_of(stack, "asset-platform")
+    assert [warning.split(": ")[1] for warning in warnings] == expected
+    assert all(f"({name})" in warning for warning in warnings)
