@@ -56,6 +56,14 @@ def test_every_stack_has_alarms_and_a_dashboard(templates: dict[str, Template]) 
         assert not pipelines or "AWS::CloudWatch::Dashboard" in kinds or name.startswith("Sales."), name
 
 
+def test_a_stacks_dashboards_show_all_of_its_alarms(templates: dict[str, Template]) -> None:
+    for name, template in templates.items():
+        resources = template["Resources"]
+        shown = "".join(str(one) for one in resources.values() if one["Type"] == "AWS::CloudWatch::Dashboard")
+        alarms = [logical_id for logical_id, one in resources.items() if one["Type"] == "AWS::CloudWatch::Alarm"]
+        assert not shown or [alarm for alarm in alarms if alarm not in shown] == [], name
+
+
 def test_every_watched_metric_is_emitted_by_aws_or_the_library(templates: dict[str, Template]) -> None:
     found = everything(templates)
     assert len(found) > 25 * len(templates)
