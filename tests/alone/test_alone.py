@@ -214,6 +214,7 @@ def test_the_wheel_contains_exactly_the_four_packages_and_their_data_files(wheel
     assert {name.split("/")[0] for name in names if ".dist-info/" not in name} == PACKAGES
     assert {f"{package}/py.typed" for package in PACKAGES} <= set(names)
     assert {"claim_check/requirements.lock", "claim_check/requirements-postgres.lock"} <= set(names)
+    assert "claim_check_examples/requirements.lock" in names
 
 
 @pytest.mark.parametrize("source_root", SOURCES)
