@@ -24,6 +24,7 @@ from tests.support.templates import new_stack, pipeline, rules_of
     "construct, argument, fix",
     [
         (ClaimCheckPipeline, "vpc", "pass function_options={'vpc': …}"),
+        (ClaimCheckPipeline, "id", "pass construct_id"),
         (S3Ingest, "layers", "pass function_options={'layers': …}"),
         (ClaimCheckPipeline, "memory_size", "pass memory_size_mib"),
         (ClaimCheckPipeline, "environment", "pass handler_environment"),
