@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator, Mapping
 from functools import cache
 from importlib.resources import files
-from typing import Any
+from typing import Any, Final
 
 from aws_cdk import Stack
 from aws_cdk import aws_sns as sns
@@ -15,6 +15,9 @@ from constructs import Construct
 from claim_check.wire_format import COMPRESSED_ENVELOPE_VERSION, ENVELOPE_VERSION, FOR_ALL_ENDPOINTS
 from claim_check_cdk.base.validation import warn_at_synth
 from claim_check_cdk.routes.filter_syntax import OR, is_unknown
+
+_WRONG_TYPES: Final = {"integer": str, "string": int}
+"""For each JSON type of an envelope field, the type of the filter values that look right but never match."""
 
 
 def with_plain_conditions(value: Any) -> Any:
@@ -37,10 +40,10 @@ def with_plain_conditions(value: Any) -> Any:
 
 
 def warn_of_unwritten_fields(scope: Construct, filters: Mapping[str, Any]) -> None:
-    """Warn about each condition that needs a field that envelopes don't have. Another producer may still add it."""
+    """Warn about each condition that needs a field or a type that envelopes lack. Another producer may send it."""
 
     def problems() -> Iterator[str]:
-        for field in _required_fields(Stack.of(scope).resolve(filters)):
+        for field, conditions in _required_fields(Stack.of(scope).resolve(filters)):
             if field not in _envelope_fields() and not field.startswith("domainRef."):
                 yield (
                     f"filters has a condition on {field!r}, which no event from this library can match. An "
@@ -48,15 +51,21 @@ def warn_of_unwritten_fields(scope: Construct, filters: Mapping[str, Any]) -> No
                     "in domain_ref, and filter by domainRef, as in {'domainRef': {'region': ['eu']}}. If another "
                     "producer adds this field, acknowledge this warning."
                 )
+            kind = _envelope_fields().get(field, "")
+            if kind in _WRONG_TYPES and all(isinstance(value, _WRONG_TYPES[kind]) for value in conditions):
+                yield (
+                    f"filters compares {field!r} with {conditions}, which no event from this library can match. An "
+                    f"event bus doesn't convert between strings and numbers. Fix: write the values as {kind}s."
+                )
 
     warn_at_synth(scope, "claim-check:bus-filter", problems)
 
 
-def _required_fields(pattern: Any, path: tuple[str, ...] = ()) -> Iterator[str]:
-    """Yield the dotted name of each field whose condition can match only if the field exists."""
+def _required_fields(pattern: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, list[Any]]]:
+    """Yield the dotted name and the conditions of each field that can match only if the field exists."""
     if isinstance(pattern, list):
         if {"exists": False} not in pattern:
-            yield ".".join(path)
+            yield ".".join(path), pattern
     elif isinstance(pattern, Mapping) and not is_unknown(pattern):
         for name, value in pattern.items():
             if name == OR:
@@ -67,11 +76,13 @@ def _required_fields(pattern: Any, path: tuple[str, ...] = ()) -> Iterator[str]:
 
 
 @cache
-def _envelope_fields() -> frozenset[str]:
-    """Return the dotted name of each field that holds a value, according to the envelope's JSON schemas."""
-    fields = {FOR_ALL_ENDPOINTS}
+def _envelope_fields() -> Mapping[str, str]:
+    """Return the type of each field that holds a value, by dotted name, according to the envelope's JSON schemas."""
+    fields = {FOR_ALL_ENDPOINTS: "boolean"}
     for version in (ENVELOPE_VERSION, COMPRESSED_ENVELOPE_VERSION):
         schema = json.loads((files("claim_check") / "schema" / f"envelope-v{version}.json").read_bytes())
         for name, field in schema["properties"].items():
-            fields |= {f"{name}.{inner}" for inner in field.get("properties", ())} or {name}
-    return frozenset(fields - {"domainRef"})
+            members = {f"{name}.{inner}": member for inner, member in field.get("properties", {}).items()}
+            fields |= {path: str(member.get("type")) for path, member in (members or {name: field}).items()}
+    del fields["domainRef"]
+    return fields

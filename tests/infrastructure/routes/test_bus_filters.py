@@ -64,3 +64,9 @@ def test_sns_filter_objects_are_replaced_by_their_conditions():
         "$or": [{"domainRef": {"region": ["eu", "us"]}}, {"domainRef": EU}],
     }
     assert warnings_of(stack, "(bus|replaced)-filter") == []
+
+
+def test_a_condition_whose_values_all_have_the_wrong_type_gets_a_warning():
+    wrong = {"eventVersion": ["1"], "tenantId": [42]}
+    right = {"payloadRef": {"contentLength": ["1", 1]}, "domainRef": {"shop": [1], "order": ["1"]}}
+    assert {text.split("'")[1] for text in warnings_of(subscribed(wrong | right), "bus-filter")} == set(wrong)
