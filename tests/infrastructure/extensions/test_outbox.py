@@ -430,3 +430,10 @@ def test_the_time_limit_for_relay_retries_is_the_shortest_that_any_subscriber_al
     audit.subscribe(topic)
     functions = resources(Template.from_stack(stack), "AWS::Lambda::Function").values()
     assert {one["Environment"]["Variables"][RelaySettings.variable("late_seconds")] for one in functions} == {"7200"}
+
+
+def test_a_function_name_applies_only_to_the_sweep() -> None:
+    stack = make_stack()
+    Outbox(stack, "Outbox", destinations={"orders": make_pipeline(stack)}, function_options={"function_name": "sends"})
+    functions = resources(Template.from_stack(stack), "AWS::Lambda::Function").values()
+    assert [one["Handler"] for one in functions if "FunctionName" in one] == [SWEEP_HANDLER]
