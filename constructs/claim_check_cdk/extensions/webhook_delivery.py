@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TypedDict, Unpack, cast
 
-from aws_cdk import Duration, RemovalPolicy, Size
+from aws_cdk import Duration, RemovalPolicy, Size, Stack
 from aws_cdk import aws_dynamodb as dynamodb
+from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_logs as logs
@@ -30,16 +31,19 @@ from claim_check.wire_format import Compression
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import HOUR, format_seconds
+from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.base.tokens import known_seconds
-from claim_check_cdk.base.validation import Mistakes, describe
+from claim_check_cdk.base.validation import Mistakes, describe, is_imported, warn_at_synth
 from claim_check_cdk.buckets.extended_client import ForeignMessages
 from claim_check_cdk.consumers.queue_consumer import set_environment
 from claim_check_cdk.functions.claim_check_function import reject_own_options
 from claim_check_cdk.parts import PipelineBucket, PipelineInbox
 from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
+from claim_check_cdk.policies.service_access import grant_key
 from claim_check_cdk.queues.message_queue import MessageQueue
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.retention_plan import RetentionPlan
+from claim_check_cdk.routes.bucket_events import BucketEvents
 from claim_check_cdk.stores.postgres_store import PostgresStore
 from claim_check_cdk.stores.tables import DomainTable, grant_actions
 
@@ -231,7 +235,7 @@ class WebhookDelivery(Construct):
         )
         set_environment(self, function, {**settings, before_send: self.pipeline.producer_environment()[before_send]})
         grant_actions(function, self.endpoints, "GetItem", "Query", "UpdateItem")
-        self.secret.grant_read(function)
+        self._grant_secret(function, key)
         event_types = pipeline.get("event_types")
         tenants = pipeline.get("tenants")
         # A presigned payload link works with the permissions of the role that signed it, so the function needs read
@@ -239,10 +243,33 @@ class WebhookDelivery(Construct):
         self.pipeline.bucket.grant_read(function, event_types=event_types, tenants=tenants)
         self.pipeline.grant_publish(function, event_types=event_types, tenants=tenants)
         self.pipeline.bucket.retain_for(self)  # payload links are used after their events are completed
+        warn_at_synth(self, "claim-check:webhook-bucket", self._unlinkable_buckets)
 
     def retention_plan(self, terms: RetentionTerms | None = None) -> RetentionPlan:
         """Calculate how long payloads must be kept for the messages in the webhook delivery queue."""
         return replace(self.pipeline.queue.retention_plan(terms), name=describe(self))
+
+    def _grant_secret(self, function: lambda_.IFunction, key: kms.IKey | None) -> None:
+        key = key.alias_target_key if isinstance(key, kms.Alias) else key
+        if key is None or is_imported(key) or Stack.of(key) is Stack.of(self):
+            self.secret.grant_read(function)
+            return
+        # The CDK's grant names the role in the key's policy, which would make the two stacks depend on each other.
+        actions = ["secretsmanager:DescribeSecret", "secretsmanager:GetSecretValue"]
+        iam.Grant.add_to_principal(grantee=function, actions=actions, resource_arns=[self.secret.secret_arn])
+        grant_key(function, key, "kms:Decrypt")
+
+    def _unlinkable_buckets(self) -> Iterator[str]:
+        receivers = Registry.of(self).receivers.of(self.pipeline.queue.queue)
+        buckets = [bucket for receiver in receivers for bucket in receiver.buckets]
+        buckets += [route.bucket for route in self.pipeline.node.children if isinstance(route, BucketEvents)]
+        for bucket in buckets:
+            if bucket is not self.pipeline.bucket.bucket:
+                yield (
+                    f"Events whose payloads are in '{bucket.node.path}' are dead-lettered, because a webhook can link "
+                    "only to a payload in its pipeline's own bucket. Fix: receive those events in another pipeline, "
+                    "and have its handler publish their payloads to this one through an Outbox."
+                )
 
 
 def _check_delays(mistakes: Mistakes, delays: Sequence[int]) -> None:

@@ -8,13 +8,21 @@ from pathlib import Path
 
 import pytest
 from aws_cdk import Duration
+from aws_cdk import aws_kms as kms
 from aws_cdk import aws_lambda as lambda_
+from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Template
 
-from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, WebhookDelivery
+from claim_check_cdk import (
+    ClaimCheckPipeline,
+    ExtendedClientBucket,
+    ForeignMessages,
+    InvalidSettingsError,
+    WebhookDelivery,
+)
 from claim_check_cdk.extensions.webhook_delivery import WebhookPipelineOptions
 from tests.support.pages import EXAMPLES, run_app
-from tests.support.templates import findings, make_stack, only, resources, statements
+from tests.support.templates import findings, make_stack, only, resources, statements, unbundled_stack, warnings_of
 
 
 def test_webhook_example_synthesizes_with_the_expected_retry_limits_and_permissions(tmp_path: Path) -> None:
@@ -92,3 +100,23 @@ def test_delays_over_11_hours_are_split_so_that_the_attempts_last_for_their_sum(
     variables = only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]
     assert json.loads(variables["CLAIM_CHECK_WEBHOOK_DELAYS"]) == expected
     assert variables["CLAIM_CHECK_MAX_ATTEMPTS"] == str(1 + len(expected))
+
+
+def test_each_bucket_that_webhooks_cannot_link_to_gets_a_warning():
+    stack = unbundled_stack()
+    plain, drops = (s3.Bucket(stack, name) for name in ("Plain", "Drops"))
+    foreign = ForeignMessages(tenant_id="acme", buckets=[plain, ExtendedClientBucket(stack, "Old")])
+    webhooks = WebhookDelivery(stack, "Webhooks", alarms=False, foreign=foreign)
+    webhooks.pipeline.load_from(drops, tenant_id="acme", once_per="upload")
+    named = {warning.split("'")[1] for warning in warnings_of(stack, "webhook-bucket")}
+    assert named == {"Stack/Plain", "Stack/Old/Bucket", "Stack/Drops"}
+
+
+@pytest.mark.parametrize("same_stack", [True, False])
+def test_only_a_key_in_the_same_stack_names_the_role_that_reads_the_secret(same_stack):
+    stack = unbundled_stack()
+    keys = stack if same_stack else make_stack("Keys", app=stack.node.root)
+    WebhookDelivery(stack, "Webhooks", alarms=False, encryption_key=kms.Key(keys, "Key"))
+    policy = json.dumps(only(Template.from_stack(stack), "AWS::IAM::Policy"))
+    assert all(action in policy for action in ("secretsmanager:GetSecretValue", "kms:Decrypt"))
+    assert ("ConsumerRole" in json.dumps(only(Template.from_stack(keys), "AWS::KMS::Key"))) == same_stack
