@@ -256,18 +256,24 @@ class ExtendedClientBucket(RetainedForQueues):
 
     def grant_put(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant an Extended Client permission to write payloads."""
-        return self._grant(grantee, "s3:PutObject", ["kms:Decrypt", "kms:GenerateDataKey"])
+        return self._grant(grantee, ["s3:PutObject"], ["kms:Decrypt", "kms:GenerateDataKey"])
 
     def grant_read(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Grant permission to read payloads, and to tell a missing payload from denied access."""
-        return self._grant(grantee, "s3:GetObject", ["kms:Decrypt"], listing=True)
+        """Grant permission to read payloads, and to tell a missing payload from denied access.
 
-    def _grant(self, grantee: iam.IGrantable, action: str, keys: list[str], *, listing: bool = False) -> iam.Grant:
+        If your app creates the bucket with versioning, the grant covers object versions too. If claims name versions in
+        an imported bucket, list that bucket itself in ``foreign.buckets``. Extended Clients never name a version.
+        """
+        has_versions = getattr(self.bucket.node.default_child, "versioning_configuration", None) is not None
+        actions = ["s3:GetObject", "s3:GetObjectVersion"] if has_versions else ["s3:GetObject"]
+        return self._grant(grantee, actions, ["kms:Decrypt"], listing=True)
+
+    def _grant(
+        self, grantee: iam.IGrantable, actions: list[str], keys: list[str], *, listing: bool = False
+    ) -> iam.Grant:
         reason = "Extended Clients use random keys, so their payloads are named by prefix: one bucket of theirs."
         patterns = [key_pattern(self.prefix)]
-        grant = grant_objects(
-            grantee, self.bucket, patterns, [action], reason=reason, key_actions=keys, listing=listing
-        )
+        grant = grant_objects(grantee, self.bucket, patterns, actions, reason=reason, key_actions=keys, listing=listing)
         return with_key(grant, grantee, self._key_of_given_bucket, *keys)
 
     def _plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:

@@ -92,6 +92,16 @@ def encoded(text: str) -> str:
     return quote_plus(text, safe=_SAFE)
 
 
+def iam_patterns(keys: KeyFilter) -> list[str]:
+    """Return the IAM patterns for all keys that match a filter.
+
+    The wildcard misses a key in which the prefix and suffix share characters, as ``in/`` and ``/manifest.json`` do in
+    ``in/manifest.json``.
+    """
+    shared = [length for length in range(1, len(keys.suffix) + 1) if keys.prefix.endswith(keys.suffix[:length])]
+    return [keys.pattern, *(keys.prefix + keys.suffix[length:] for length in shared)]
+
+
 def overlapping(filters: Sequence[KeyFilter]) -> list[tuple[int, int]]:
     """Return the index pairs of the filters that can match the same key."""
     pairs = combinations(range(len(filters)), 2)

@@ -227,3 +227,12 @@ def test_the_producer_environment_includes_the_wire_format() -> None:
     )
     assert pipeline.producer_environment()["CLAIM_CHECK_WIRE_FORMAT"] == "claim-check"
     assert pipeline.producer_environment(wire_format="extended-client")["CLAIM_CHECK_WIRE_FORMAT"] == "extended-client"
+
+
+@pytest.mark.parametrize("versioned", [True, False])
+def test_a_reader_of_a_versioned_bucket_can_read_the_version_that_a_claim_names(versioned: bool) -> None:
+    stack = make_stack()
+    bucket = s3.Bucket(stack, "Own", versioned=versioned)
+    theirs = ExtendedClientBucket(stack, "Theirs", bucket=bucket, expiration=cdk.Duration.days(60))
+    theirs.grant_read(iam.Role(stack, "Reader", assumed_by=iam.AccountRootPrincipal()))
+    assert ("s3:GetObjectVersion" in str(resources(Template.from_stack(stack), "AWS::IAM::Policy"))) == versioned
