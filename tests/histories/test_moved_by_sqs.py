@@ -38,6 +38,20 @@ def test_a_skipped_event_can_be_rerun_after_a_redrive_has_deleted_its_message(sy
     assert system.applied("billing") == ["a"]
 
 
+def test_a_skipped_message_is_saved_even_if_no_consumer_has_seen_it_since_its_redrive(account, system):
+    system.deploy(once_per="upload")
+    dlq = fail_and_move(system)
+    system.pause("billing")
+    system.run("dlq redrive --go", code=1)
+    queue = account.sqs.queue(system.settings("billing").queue_url)
+    queue._move(queue.messages[0], dlq)
+    system.drain()
+    system.run("inbox skip a --go")
+    system.run("dlq redrive --go")
+    system.run("inbox rerun --id a --go")
+    assert system.applied("billing") == ["a"]
+
+
 def test_a_skipped_message_stays_if_its_copy_cannot_be_saved(account, system):
     def deny_writes(_service, operation, _request):
         if operation == "PutItem":
