@@ -39,7 +39,7 @@ def once_per_form(action: Callable[[], Response | str]) -> Callable[[], Response
     def view() -> Response | str:
         if optional("form") is None:
             return action()
-        parameters = tuple(request.values.items(multi=True))
+        parameters = (*request.args.items(multi=True), *request.form.items(multi=True))
         submission = submissions.setdefault(parameters, _Submission())
         with submission.lock:
             if submission.response is None:
