@@ -162,6 +162,12 @@ def test_the_constructs_warn_of_the_same_things_as_with_the_locked_cdk(lowest, l
     assert old == {message for message in warnings if "[ack: claim-check:" in message[1]}
 
 
+def test_a_table_v2_keeps_our_index_and_later_ones(lowest):
+    (table,) = (one for one in resources_in(lowest / "make_app").values() if one["Type"].endswith("::GlobalTable"))
+    names = [index["IndexName"] for index in table["Properties"]["GlobalSecondaryIndexes"]]
+    assert names == ["earlier", "open", "later"]
+
+
 def test_the_examples_synthesize(lowest):
     for name in APPS:
         assert "AWS::Lambda::Function" in {one["Type"] for one in resources_in(lowest / Path(name).name).values()}

@@ -14,6 +14,7 @@ from unittest import mock
 import aws_cdk as cdk
 import cdk_nag
 from aws_cdk import aws_dsql as dsql
+from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
@@ -39,7 +40,17 @@ def make_app(output):
     add_messaging(cdk.Stack(app, "Messaging"), payloads, logs)
     add_files(cdk.Stack(app, "Files"), s3.Bucket(storage, "Named", bucket_name="named", enforce_ssl=True))
     add_network(cdk.Stack(app, "Network"), logs)
+    add_global_table(cdk.Stack(app, "Tables"))
     return app
+
+
+def add_global_table(stack):
+    key = dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
+    table = dynamodb.TableV2(stack, "Table", partition_key=key)
+    table.add_global_secondary_index(index_name="earlier", partition_key=key)
+    for name in ("Inbox", "SecondInbox"):
+        claims.InboxTable(stack, name, table=table, time_to_live=cdk.Duration.days(40))
+    table.add_global_secondary_index(index_name="later", partition_key=key)
 
 
 def add_messaging(stack, payloads, logs):

@@ -8,6 +8,7 @@ from typing import Any
 
 import aws_cdk as cdk
 import pytest
+from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk.assertions import Template
@@ -16,7 +17,18 @@ import claim_check
 from claim_check.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY, TTL
 from claim_check_cdk import DomainTable, InboxTable, MessageQueue, RetentionTerms
 from claim_check_cdk.base.durations import DAY
-from tests.support.templates import findings, make_function, make_stack, resources, statements
+from tests.support.templates import (
+    STRICT,
+    findings,
+    make_function,
+    make_stack,
+    new_stack,
+    only,
+    resources,
+    rules_of,
+    statements,
+    without_function,
+)
 
 
 class Sample:
@@ -203,3 +215,29 @@ def test_grant_consumer_allows_exactly_the_actions_that_the_library_calls(sample
 
 def test_cdk_nag_finds_nothing(sample: Sample) -> None:
     assert sample.findings == []
+
+
+KEY = dynamodb.Attribute(name=PARTITION_KEY, type=dynamodb.AttributeType.STRING)
+
+
+@pytest.mark.parametrize("kind, resource_type", [(dynamodb.Table, "Table"), (dynamodb.TableV2, "GlobalTable")])
+def test_a_shared_table_gets_one_index_beside_an_index_whose_name_is_a_token(kind, resource_type) -> None:
+    stack = new_stack(**STRICT)
+    table = kind(stack, "Table", partition_key=KEY)
+    table.add_global_secondary_index(index_name=cdk.CfnParameter(stack, "Name").value_as_string, partition_key=KEY)
+    for name in ("Orders", "Audit"):
+        without_function(stack, name, inbox=table)
+    indexes = only(Template.from_stack(stack), f"AWS::DynamoDB::{resource_type}")["GlobalSecondaryIndexes"]
+    assert [index["IndexName"] for index in indexes] == [{"Ref": "Name"}, OPEN_INDEX]
+
+
+@pytest.mark.parametrize("scaled, rules", [(["Orders"], {"table-schema"}), (["Orders", "Audit"], set())])
+def test_each_table_that_scales_warns_until_its_index_scales_too(scaled, rules) -> None:
+    stack = new_stack(**STRICT)
+    for name in ("Orders", "Audit"):
+        table = dynamodb.Table(stack, f"{name}Table", partition_key=KEY)
+        table.auto_scale_write_capacity(min_capacity=5, max_capacity=500)
+        without_function(stack, name, inbox=table)
+        if name in scaled:
+            table.auto_scale_global_secondary_index_write_capacity(OPEN_INDEX, min_capacity=5, max_capacity=500)
+    assert rules_of(stack) == rules
