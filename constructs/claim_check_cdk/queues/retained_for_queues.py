@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Protocol, runtime_checkable
 
-from aws_cdk import Duration, Token
+from aws_cdk import Duration, Stage, Token
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
@@ -16,7 +16,7 @@ from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, format_seconds
 from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.base.tokens import known_seconds, lazy_number
-from claim_check_cdk.base.validation import Mistakes, describe, validate_at_synth, warn_at_synth
+from claim_check_cdk.base.validation import Mistakes, describe, is_imported, validate_at_synth, warn_at_synth
 from claim_check_cdk.retention_plan import RetentionPlan, longest
 from claim_check_cdk.rules.findings import Finding, Severity, check_final_template
 from claim_check_cdk.rules.retention import final_plan, source_queue_of
@@ -251,6 +251,12 @@ class RetainedForQueues(Construct):
             return [f"{self._argument} = None: there is no queue to compute it from. {fix}"]
         return self._shortfall(self._direct_plan())
 
+    def _why_unchecked(self, bucket: s3.IBucket) -> str | None:
+        """Return why the template rules can't see a bucket's lifecycle rules, or None if they can."""
+        if is_imported(bucket):
+            return "is imported"
+        return None if Stage.of(bucket) is Stage.of(self) else "is in another stage"
+
     def _shortfall(self, plan: RetentionPlan | None) -> list[str]:
         if plan is None or self._given is None:
             return []
@@ -273,7 +279,7 @@ class RetainedForQueues(Construct):
             return  # The invalid argument has already been reported.
         direct = longest(final_plan(templates, queue, queue.retention_plan(terms)) for queue, terms in self._queues)
         findings = list(self._check_against(direct, templates)) if direct else []
-        whole = longest(final_plan(templates, queue, plan) for queue, plan in self._plans())
+        whole = longest(final_plan(templates, queue, plan, count_imported_dlq=True) for queue, plan in self._plans())
         if whole is None or whole == direct or self._shortfall(whole):
             yield from findings
             return

@@ -21,7 +21,16 @@ from claim_check_cdk import (
     PayloadBucket,
     RetentionTerms,
 )
-from tests.support.templates import acknowledged, findings, make_stack, resources, statements
+from tests.support.templates import (
+    STRICT,
+    acknowledged,
+    findings,
+    make_stack,
+    new_stack,
+    resources,
+    rules_of,
+    statements,
+)
 
 
 class Sample:
@@ -527,3 +536,12 @@ def test_an_imported_bucket_can_be_given_its_request_metrics_id() -> None:
     told = PayloadBucket(stack, "Told", bucket=found, expiration=life, request_metrics_id="all")
     assert told.request_metrics_id == "all"
     assert PayloadBucket(stack, "Untold", bucket=found, expiration=life).request_metrics_id is None
+
+
+@pytest.mark.parametrize("versioned, rules", [(False, {"versioning"}), (True, set())])
+def test_a_lock_retention_warns_until_the_bucket_is_versioned(versioned: bool, rules: set[str]) -> None:
+    stack = new_stack(**STRICT)
+    days = cdk.Duration.days(40)
+    lock = s3.ObjectLockRetention.governance(days)
+    PayloadBucket(stack, "Payloads", expiration=days, object_lock_retention=lock, versioned=versioned)
+    assert rules_of(stack) == rules

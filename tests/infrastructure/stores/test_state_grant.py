@@ -1,6 +1,7 @@
 """`grant_read_state` and `state_environment` give an application what it needs to look up the states of events."""
 
 import json
+from enum import Enum
 from fnmatch import fnmatchcase
 
 import pytest
@@ -81,3 +82,14 @@ def test_the_example_app_for_reading_event_state_grants_access_and_outputs_envir
     variables = json.dumps(template["Outputs"]["WebEnvironment"])
     assert "CLAIM_CHECK_QUEUE_URL" in variables
     assert "CLAIM_CHECK_STATE_TABLE" in variables
+
+
+def test_an_enum_member_is_granted_the_rows_and_payloads_of_its_value():
+    def grants_for(name):
+        stack = make_stack()
+        pipeline, role = pipeline_and_role(stack)
+        pipeline.grant_read_state(role, tenants=[name])
+        pipeline.bucket.grant_read(role, tenants=[name], event_types=[name])
+        return granted(stack)
+
+    assert grants_for(Enum("Name", {"ACME": "acme"}, type=str).ACME) == grants_for("acme")
