@@ -34,7 +34,7 @@ def check_permissions(deployment: Deployment) -> Iterator[Finding]:
     needs = list(_needs(deployment))
     if role is None or not needs:
         return
-    statements = list(_statements_of(templates, role))
+    statements = list(_statements_of(templates, role, only_certain_denials=True))
     for resource, action in needs:
         for_role = [statement for statement in statements_on(templates, resource) if _names_principal(statement, role)]
         relevant = [statement for statement in (*statements, *for_role) if covers(statement, action)]
@@ -171,15 +171,24 @@ def _key_names(resource: Resource) -> Iterator[object]:
         yield default.get("KMSMasterKeyID")
 
 
-def _statements_of(templates: Templates, role: Resource) -> Iterator[dict[str, Any]]:
+def _statements_of(
+    templates: Templates, role: Resource, *, only_certain_denials: bool = False
+) -> Iterator[dict[str, Any]]:
+    """Yield the statements in a role's policies.
+
+    A denial is certain if its policy refers to the role directly, and has no CloudFormation condition of its own.
+    """
     for inline in role.objects("Policies"):
         document = role.expect(inline.get("PolicyDocument"), dict, "Policies")
         yield from (role.expect(statement, dict, "Policies") for statement in listed(document.get("Statement")))
     for policy in templates.of_type("AWS::IAM::Policy", "AWS::IAM::RolePolicy", _MANAGED_POLICY):
-        names_role = role.reference() in listed(policy.raw("Roles") or policy.raw("RoleName"))
-        if names_role or policy.reference() in listed(role.raw("ManagedPolicyArns")):
-            statements = listed(policy.raw("PolicyDocument.Statement"))
-            yield from (policy.expect(statement, dict, "PolicyDocument") for statement in statements)
+        names = listed(policy.raw("Roles") or policy.raw("RoleName"))
+        is_direct = role.reference() in names or policy.reference() in listed(role.raw("ManagedPolicyArns"))
+        if is_direct or role.reference() in map(policy.template.app_wide, names):
+            keeps_denials = not only_certain_denials or (is_direct and policy.condition in {None, role.condition})
+            for statement in listed(policy.raw("PolicyDocument.Statement")):
+                if policy.expect(statement, dict, "PolicyDocument").get("Effect") != "Deny" or keeps_denials:
+                    yield statement
 
 
 def _names_principal(statement: dict[str, Any], role: Resource) -> bool:
@@ -203,7 +212,7 @@ def _names_resource(statement: dict[str, Any], resource: Resource) -> bool:
     patterns = [str(pattern) for pattern in listed(statement.get("Resource"))]
     if resource.type != BUCKET:
         return any(matches(arn, pattern) for pattern in patterns)
-    return any(pattern == "*" or pattern.startswith(f"{arn}/") for pattern in patterns)
+    return any(pattern == "*" or pattern.startswith((f"{arn}/", f"{arn}*")) for pattern in patterns)
 
 
 def _may_be_allowed(templates: Templates, role: Resource, statements: list[dict[str, Any]]) -> bool:

@@ -38,6 +38,7 @@ from tests.support.templates import (
     all_warnings_of,
     cfn_at,
     imported_queue,
+    make_function,
     new_app,
     new_stack,
     pipeline,
@@ -612,3 +613,50 @@ def test_grant_publish_to_a_tenant_isolated_function_is_reported() -> None:
     tested = pipeline(granted_to_role, isolate_tenants=True)
     tested.bucket.grant_put(tested.payload_role)
     assert rules_of(granted_to_role) == set()
+
+
+@pytest.mark.parametrize("mutable, rules", [(True, set()), (False, {"permissions"})])
+def test_a_role_that_the_app_imports_from_itself_has_its_grants_if_mutable(mutable: bool, rules: set[str]) -> None:
+    stack = new_stack()
+    role = iam.Role(stack, "Role", assumed_by=iam.ServicePrincipal("lambda.amazonaws.com"))
+    imported = iam.Role.from_role_arn(stack, "Imported", role.role_arn, mutable=mutable)
+    function = make_function(stack, role=imported, timeout=cdk.Duration.minutes(3), memory_size=512)
+    without_function(stack).add_consumer(function)
+    assert rules_of(stack) == rules
+
+
+def test_a_wildcard_directly_after_the_bucket_arn_allows_its_objects() -> None:
+    stack = new_stack(**STRICT)
+    tested = pipeline(stack)
+    statements = [
+        iam.PolicyStatement(actions=["sqs:*", "dynamodb:*"], resources=["*"]),
+        iam.PolicyStatement(actions=["s3:*"], resources=[f"{tested.bucket.bucket.bucket_arn}*"]),
+    ]
+    cfn_at(tested.function.role, "DefaultPolicy").policy_document = iam.PolicyDocument(statements=statements)
+    assert rules_of(stack) == set()
+
+
+@pytest.mark.parametrize("is_conditional, rules", [(True, set()), (False, {"permissions"})])
+def test_a_denial_behind_a_cloudformation_condition_is_not_reported(is_conditional: bool, rules: set[str]) -> None:
+    stack = new_stack()
+    denial = iam.PolicyStatement(effect=iam.Effect.DENY, actions=["sqs:*"], resources=["*"])
+    iam.Policy(stack, "Stop", statements=[denial], roles=[pipeline(stack).function.role])
+    if is_conditional:
+        is_east = cdk.Fn.condition_equals(cdk.Aws.REGION, "us-east-1")
+        cfn_at(stack, "Stop").cfn_options.condition = cdk.CfnCondition(stack, "IsEast", expression=is_east)
+    assert rules_of(stack) == rules
+
+
+def test_a_key_may_name_the_logs_service_with_the_url_suffix() -> None:
+    stack = new_stack(**STRICT)
+    key = kms.Key(stack, "Key")
+    key.grant_encrypt_decrypt(iam.ServicePrincipal(f"logs.{stack.region}.{stack.url_suffix}"))
+    pipeline(stack).function.log_group.node.default_child.kms_key_id = key.key_arn
+    assert rules_of(stack) == set()
+
+
+def test_an_imported_dlq_that_an_override_gives_a_plain_queue_warns_of_short_retention() -> None:
+    stack = new_stack(**STRICT)
+    PayloadBucket(stack, "Payloads").retain_for(sqs.Queue(stack, "Plain"))
+    cfn_at(stack, "Plain").add_property_override("RedrivePolicy", {"deadLetterTargetArn": OTHER_QUEUE})
+    assert rules_of(stack) == {"payload-retention"}

@@ -3,15 +3,18 @@
 import aws_cdk as cdk
 import pytest
 from aws_cdk import Aws
+from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 from aws_cdk import aws_ssm as ssm
+from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckPipeline, Reconciler
 from claim_check_cdk.base.registry import is_known_same_resource, is_same_resource
 from claim_check_cdk.base.tokens import at_synth
-from tests.support.templates import unbundled_stack, warnings_of
+from tests.support.templates import STRICT, new_app, only, unbundled_stack, warnings_of, without_function
+from tests.support.templates import pipeline as with_function
 
 pytestmark = pytest.mark.slow
 
@@ -111,6 +114,8 @@ OWN_VALUES = {
         cdk.CfnParameter(stack, "Parameter", type="AWS::SSM::Parameter::Value<String>", default="/a").value_as_string
     ),
     "own export": lambda _: cdk.Fn.import_value(f"{Aws.STACK_NAME}-shared"),
+    "own dynamic": lambda _: f"{{{{resolve:ssm:/{Aws.STACK_NAME}}}}}",
+    "stack name": lambda _: Aws.STACK_NAME,
     "own path": lambda stack: ssm.StringParameter.from_string_parameter_name(stack, "Name", stack.node.id).string_value,
 }
 
@@ -131,3 +136,55 @@ def test_a_created_topic_is_known_by_its_arn_anywhere_and_by_its_name_at_home(pl
     topic = sns.Topic(one, "Topic", topic_name="orders")
     assert is_known_same_resource(topic, sns.Topic.from_topic_arn(two, "ByArn", topic.topic_arn))
     assert is_known_same_resource(topic, sns.Topic.from_topic_arn(two, "ByName", arn_of("sns"))) == (place == "same")
+
+
+def name_clashes(inbox_in, place="same"):
+    stacks = two_stacks(place)
+    for stack in stacks:
+        without_function(stack, inbox=inbox_in(stack), consumer_name="orders")
+    return len(warnings_of(stacks[1], "consumer-name"))
+
+
+@pytest.mark.parametrize("importer", [dynamodb.Table.from_table_name, dynamodb.Table.from_table_arn])
+@pytest.mark.parametrize("source", LOOKUPS | OWN_VALUES)
+def test_one_consumer_name_warns_if_two_stacks_look_up_the_same_inbox(source, importer):
+    value_in = (LOOKUPS | OWN_VALUES)[source]
+    assert name_clashes(lambda stack: importer(stack, "Inbox", value_in(stack))) == (source in LOOKUPS)
+
+
+@pytest.mark.parametrize("place", ["account", "region", "unknown"])
+def test_the_same_export_in_another_environment_is_another_inbox(place):
+    assert not name_clashes(
+        lambda stack: dynamodb.Table.from_table_name(stack, "Inbox", LOOKUPS["export"](stack)), place
+    )
+
+
+def test_one_consumer_name_warns_if_a_stack_imports_the_inbox_of_another_by_arn():
+    one, two = two_stacks("same")
+    table = without_function(one, consumer_name="orders").inbox.table
+    arn = one.export_value(table.table_arn, name="inbox")
+    without_function(two, consumer_name="orders", inbox=dynamodb.Table.from_table_arn(two, "Inbox", arn))
+    assert len(warnings_of(two, "consumer-name")) == 1
+
+
+def stacks_in_two_stages():
+    app = new_app(**STRICT)
+    return [cdk.Stack(cdk.Stage(app, place, env=PLACES[place]), "Stack") for place in ("same", "account")]
+
+
+def test_two_stages_may_each_consume_the_queue_of_their_own_account():
+    stacks = stacks_in_two_stages()
+    for stack in stacks:
+        with_function(stack, queue=sqs.Queue.from_queue_arn(stack, "Queue", arn_of("sqs")))
+    for stack in stacks:
+        Template.from_stack(stack).resource_count_is("AWS::Lambda::EventSourceMapping", 1)
+
+
+def test_a_bucket_in_another_stage_warns_like_an_imported_one_and_keeps_our_rule():
+    one, two = stacks_in_two_stages()
+    short = s3.LifecycleRule(expiration=cdk.Duration.days(2))
+    without_function(two, bucket=s3.Bucket(one, "Bucket", bucket_name="payloads", lifecycle_rules=[short]))
+    (warning,) = warnings_of(two, "imported-bucket")
+    assert "39 days" in warning
+    rules = only(Template.from_stack(one), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
+    assert [rule["ExpirationInDays"] for rule in rules] == [2, 39]
