@@ -21,7 +21,12 @@ from claim_check_cdk.monitoring.alarm_set import (
     queue_metrics,
 )
 from claim_check_cdk.monitoring.pipeline_alarms import ALARMED_CODES
-from claim_check_cdk.monitoring.queue_alarms import blocked_groups, queue_rules, watch_dead_letters
+from claim_check_cdk.monitoring.queue_alarms import (
+    blocked_groups,
+    queue_rules,
+    warn_of_late_age_alarm,
+    watch_dead_letters,
+)
 from claim_check_cdk.parts import PipelineQueue
 
 RECONCILIATION_ALARMS: Final[Mapping[str, Rule]] = {
@@ -109,6 +114,7 @@ def add_pipeline_rules(alarms: AlarmSet, queue: PipelineQueue, *, max_age: int, 
         alarms.add(extended_only(blocked_groups(retention)))
     on_queue = queue_rules(max_age, blocking_retention, age_alarm="IngestAge")
     alarms.add(extended_only(on_queue), queue_metrics(queue.queue))
+    warn_of_late_age_alarm(alarms, queue.queue)
     alarms.add(extended_only({ErrorCode.UNAVAILABLE: ALARMED_CODES[ErrorCode.UNAVAILABLE]}))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from aws_cdk import aws_sqs as sqs
@@ -10,6 +11,8 @@ from claim_check.limits import SQS_MAX_IN_FLIGHT
 from claim_check.metrics import Metric
 from claim_check_cdk.base.durations import HOUR, format_seconds
 from claim_check_cdk.monitoring.alarm_set import HOURLY_GAP, MESSAGES_VISIBLE, AlarmSet, Operand, Rule, queue_metrics
+from claim_check_cdk.rules.findings import check_final_template
+from claim_check_cdk.rules.queues import check_age_alarm
 
 RETRY_WINDOW: Final = 30
 """The evaluation window for failing messages, in minutes. They're retried at least every 15 minutes (`Backoff.cap`)."""
@@ -65,6 +68,12 @@ def queue_rules(age: int, blocking_retention: int | None, *, age_alarm: str) -> 
     is its threshold in seconds. The returned rules include a fallback for that alarm.
     """
     return {**_QUEUE, **_unread_queue(age, blocking_retention, age_alarm)}
+
+
+def warn_of_late_age_alarm(alarms: AlarmSet, queue: sqs.IQueue) -> None:
+    """Warn at synthesis if the queue's messages expire before they can trigger ``QueueAge``."""
+    if alarm := alarms.alarms.get("QueueAge"):
+        check_final_template(alarm, partial(check_age_alarm, queue, alarm))
 
 
 def watch_dead_letters(alarms: AlarmSet, dead_letter_queue: sqs.IQueue, retention: int) -> None:

@@ -13,10 +13,20 @@ from aws_cdk.assertions import Template
 from claim_check.errors import ERROR_CODES, ErrorCode, LostLease
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check.retry import Backoff
-from claim_check_cdk import FifoOptions, MessageQueue, PipelineAlarms
+from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue, PipelineAlarms, S3Ingest
 from claim_check_cdk.monitoring.alarm_set import RUNBOOK_CONTEXT
 from claim_check_cdk.monitoring.pipeline_alarms import ALARMED_CODES
-from tests.support.templates import findings, make_function, make_stack, resources
+from tests.support.templates import (
+    HANDLER,
+    PACKAGE,
+    STRICT,
+    findings,
+    make_function,
+    make_stack,
+    new_stack,
+    resources,
+    warnings_of,
+)
 
 UNALARMED_CODES: Final = {
     ErrorCode.PAYLOAD_TOO_LARGE: "Affects one message, which is dead-lettered: see DeadLetters.",
@@ -328,3 +338,28 @@ def test_default_alarms_use_no_metric_math_and_no_composite_alarms(sample: Sampl
 
 def test_cdk_nag_finds_nothing(sample: Sample) -> None:
     assert sample.findings == []
+
+
+@pytest.mark.parametrize("days, warns", [(2, False), (3, True)])
+def test_a_max_age_that_puts_queue_age_beyond_the_retention_warns(days: int, warns: bool) -> None:
+    stack = new_stack(**STRICT, **{"claim-check:extended-alarms": True})
+    times = {"max_age": cdk.Duration.days(days), "retention": cdk.Duration.days(4)}
+    ClaimCheckPipeline(stack, "Orders", **times)
+    S3Ingest(stack, "Files", apply_put=HANDLER, apply_delete=HANDLER, handler_package=PACKAGE, **times)
+    assert len(warnings_of(stack, "message-retention")) == (2 if warns else 0)
+
+
+@pytest.mark.parametrize("limits, count", [({"default": 345_600}, 1), ({"max_value": 345_600}, 1), ({}, 0)])
+def test_a_retention_parameter_that_ends_before_queue_age_warns(limits: dict[str, int], count: int) -> None:
+    stack = new_stack(**STRICT)
+    seconds = cdk.CfnParameter(stack, "Retention", type="Number", **limits).value_as_number
+    ClaimCheckPipeline(stack, "Orders", retention=cdk.Duration.seconds(seconds), fifo=FifoOptions(on_poison="block"))
+    assert len(warnings_of(stack, "message-retention")) == count
+
+
+def test_the_alarms_of_an_alias_watch_its_function() -> None:
+    stack = new_stack()
+    alias = make_function(stack).add_alias("live")
+    alarms = PipelineAlarms(stack, "Alarms", service="orders", function=alias, dead_letter_queue=None)
+    (dimension,) = stack.resolve(alarms.alarms["FunctionErrors"].node.default_child.dimensions)
+    assert dimension["value"] == {"Fn::Select": [0, {"Fn::Split": [":", stack.resolve(alias.function_name)]}]}
