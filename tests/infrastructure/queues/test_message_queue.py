@@ -17,7 +17,16 @@ from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue, Ret
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.tokens import lazy_number
 from claim_check_ops.status.collect import OWN_QUEUE
-from tests.support.templates import findings, imported_queue, make_stack, resources, statements
+from tests.support.templates import (
+    STRICT,
+    findings,
+    imported_queue,
+    make_stack,
+    new_stack,
+    resources,
+    rules_of,
+    statements,
+)
 
 
 class Sample:
@@ -410,3 +419,11 @@ def test_max_receive_count_has_a_minimum_and_increases_with_the_configured_outag
     assert patient.max_receive_count == receive_count_for(Backoff(), 48 * 3600) > MIN_RECEIVE_COUNT
     quick = MessageQueue(stack, "Quick", outage=cdk.Duration.minutes(1))
     assert quick.max_receive_count == MIN_RECEIVE_COUNT
+
+
+def test_a_token_as_dead_letter_retention_warns_that_it_is_ignored() -> None:
+    stack = new_stack(**STRICT)
+    seconds = cdk.CfnParameter(stack, "Retention", type="Number").value_as_number
+    queue = MessageQueue(stack, "Queue", dead_letter_retention=cdk.Duration.seconds(seconds))
+    assert queue.dead_letter_queue.node.default_child.message_retention_period == 14 * 86_400
+    assert rules_of(stack) == {"ignored-retention"}

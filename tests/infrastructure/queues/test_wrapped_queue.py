@@ -3,10 +3,10 @@
 import re
 
 import pytest
-from aws_cdk import CfnParameter, Duration
+from aws_cdk import CfnParameter, Duration, Size
 from aws_cdk import aws_sqs as sqs
 
-from claim_check_cdk import InvalidSettingsError, MessageQueue
+from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue
 from tests.support.templates import STRICT, imported_queue, new_stack, rules_of, warnings_of, without_function
 
 VISIBILITY = Duration.minutes(18)
@@ -73,3 +73,20 @@ def test_a_queue_without_a_dlq_is_advised_a_count_that_the_pipeline_accepts(opti
     stack = new_stack()
     without_function(stack, queue=own_queue(stack, max_receive_count=int(count)), **options)
     assert rules_of(stack) == set()
+
+
+@pytest.mark.parametrize("kibibytes, rules", [(64, {"ignored-setting"}), (1024, set())])
+def test_a_message_size_that_the_wrapped_queue_lacks_warns(kibibytes, rules):
+    stack = new_stack(**STRICT)
+    MessageQueue(stack, "Queue", queue=own_queue(stack), max_message_size=Size.kibibytes(kibibytes))
+    assert rules_of(stack) == rules
+
+
+@pytest.mark.parametrize("repeats_options, count", [(False, 1), (True, 0)])
+def test_only_a_wrapper_that_publishes_with_other_message_groups_warns(repeats_options, count):
+    stack = new_stack(**STRICT)
+    fifo = FifoOptions(on_poison="dead-letter", tenant_groups=False)
+    queue = MessageQueue(stack, "Queue", fifo=fifo, visibility_timeout=VISIBILITY).queue
+    MessageQueue(stack, "OnlyWatched", queue=queue)
+    without_function(stack, queue=queue, fifo=fifo if repeats_options else None)
+    assert len(warnings_of(stack, "ignored-setting")) == count
