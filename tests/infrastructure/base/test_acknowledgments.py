@@ -4,6 +4,7 @@ import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
+from aws_cdk.assertions import Template
 
 from claim_check_cdk import MessageQueue, Outbox, PayloadBucket
 from claim_check_cdk.extensions.outbox_table import OutboxTable
@@ -59,3 +60,13 @@ def test_a_stream_grant_does_not_hide_the_wildcard_in_a_policy_of_the_app():
     statement = iam.PolicyStatement(actions=["s3:DeleteObject"], resources=["*"])
     table.grant_stream(iam.ManagedPolicy(stack, "Own", statements=[statement]))
     assert ("AwsSolutions-IAM5[Resource::*]", "Stack/Own/Resource") in findings(stack)
+
+
+def test_a_bucket_can_get_another_logical_id_after_a_grant_in_another_stack():
+    data = new_stack()
+    shop = cdk.Stack(data.node.root, "Shop")
+    payloads = PayloadBucket(data, "Payloads", expiration=cdk.Duration.days(40))
+    payloads.grant_read(role_in(shop))
+    payloads.bucket.node.default_child.override_logical_id("Kept")
+    Template.from_stack(data).has_output("*", {"Value": {"Fn::GetAtt": ["Kept", "Arn"]}})
+    assert findings(shop) == []
