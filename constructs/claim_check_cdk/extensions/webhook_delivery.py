@@ -251,7 +251,8 @@ class WebhookDelivery(Construct):
 
     def _grant_secret(self, function: lambda_.IFunction, key: kms.IKey | None) -> None:
         key = key.alias_target_key if isinstance(key, kms.Alias) else key
-        if key is None or is_imported(key) or Stack.of(key) is Stack.of(self):
+        has_precreated_role = function.role is None or is_imported(function.role)
+        if key is None or is_imported(key) or has_precreated_role or Stack.of(key) is Stack.of(self):
             self.secret.grant_read(function)
             return
         # The CDK's grant names the role in the key's policy, which would make the two stacks depend on each other.

@@ -30,7 +30,7 @@ def warn_unless_subscribed(publisher: IConstruct, topic: Topic, queue: sqs.IQueu
                 "claim-check:not-subscribed",
                 f"This construct publishes to '{topic.node.path}', but its pipeline's queue '{queue.node.path}' isn't "
                 "subscribed to it, so that pipeline gets none of the events. Fix: call pipeline.subscribe(topic), or "
-                "acknowledge this warning if the events are only for other subscribers.",
+                "acknowledge this warning if the events reach it another way, or are only for other subscribers.",
             )
         return []
 
@@ -42,6 +42,9 @@ def _may_deliver(templates: Templates, topic: Topic, queue: sqs.IQueue) -> bool:
     if resource is None:
         return True
     try:
+        targets = [target for rule in templates.of_type("AWS::Events::Rule") for target in rule.objects("Targets")]
+        if any("RoleArn" in target and target.get("Arn") == resource.reference("Arn") for target in targets):
+            return True  # A rule that sends with a role needs no statement in the queue's policy.
         return any(_may_admit(templates, statement, topic) for statement in statements_on(templates, resource))
     except UnknownValueError:
         return True

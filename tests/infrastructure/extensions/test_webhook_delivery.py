@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from aws_cdk import Duration
+from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_s3 as s3
@@ -120,3 +121,11 @@ def test_only_a_key_in_the_same_stack_names_the_role_that_reads_the_secret(same_
     policy = json.dumps(only(Template.from_stack(stack), "AWS::IAM::Policy"))
     assert all(action in policy for action in ("secretsmanager:GetSecretValue", "kms:Decrypt"))
     assert ("ConsumerRole" in json.dumps(only(Template.from_stack(keys), "AWS::KMS::Key"))) == same_stack
+
+
+def test_another_stacks_key_names_a_precreated_role():
+    stack = unbundled_stack()
+    iam.Role.customize_roles(stack, use_precreated_roles={"Stack/Webhooks/Pipeline/Consumer/Role": "delivers"})
+    keys = make_stack("Keys", app=stack.node.root)
+    WebhookDelivery(stack, "Webhooks", alarms=False, encryption_key=kms.Key(keys, "Key"))
+    assert ":role/delivers" in json.dumps(only(Template.from_stack(keys), "AWS::KMS::Key"))
