@@ -2,7 +2,7 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from unittest.mock import Mock
 
 import psycopg
@@ -11,6 +11,7 @@ import pytest
 from claim_check import PermanentError, RetryLater
 from claim_check.sql import PostgresInbox
 from tests.support.harness import Fakes
+from tests.support.sql_loads import session_of
 from tests.support.worker_world import make_worker
 
 
@@ -270,7 +271,7 @@ def test_a_savepoint_that_catches_its_error_keeps_a_sessions_write_and_the_next_
 
 
 @pytest.mark.parametrize("rolls_back", [False, True])
-@pytest.mark.parametrize("other_write", ["before", "inside", "hidden", "joined"])
+@pytest.mark.parametrize("other_write", ["before", "inside", "hidden", "joined", "savepoint"])
 def test_a_caught_error_that_would_lose_another_write_fails_the_attempt(consume, other_write, rolls_back):
     def steps(tx):
         if other_write == "before":
@@ -278,9 +279,13 @@ def test_a_caught_error_that_would_lose_another_write_fails_the_attempt(consume,
         with suppress(psycopg.Error), tx.connection:
             if other_write == "hidden":
                 tx.connection.execute("WITH debit AS (UPDATE account SET balance = 90) SELECT count(*) FROM account")
+            elif other_write == "savepoint":
+                debit_in_a_savepoint(tx.connection, 10)
             elif other_write != "before":
                 debit(tx.join() if other_write == "joined" else tx.connection)
             debit_or_skip(tx.connection, 500, rolls_back=rolls_back)
+            if rolls_back and other_write in {"inside", "hidden"}:  # a loop goes on to its next row
+                debit(tx.connection)
         with suppress(psycopg.Error):
             debit_in_a_block(tx)
 
@@ -297,6 +302,92 @@ def test_a_write_after_a_caught_error_needs_a_rollback(consume):
 
     assert "outside the block" in consume(lambda tx: steps(tx, rolls_back=False))[1]
     assert consume(lambda tx: steps(tx, rolls_back=True)) == (90, None)
+
+
+@pytest.mark.parametrize("reads_afterward", [False, True])
+def test_a_rollback_after_an_error_undoes_its_block_with_a_warning(consume, reads_afterward):
+    def steps(tx):
+        for amount in (10, 500, 20):
+            with tx.connection:
+                debit(tx.connection, 1)
+                debit_or_skip(tx.connection, amount, rolls_back=True)
+                if reads_afterward:
+                    tx.connection.execute("SELECT count(*) FROM account")
+
+    with pytest.warns(RuntimeWarning, match="undid the earlier writes"):
+        assert consume(steps) == (68, None)
+
+
+@contextmanager
+def server_side_cursor(tx):
+    with tx.connection.cursor("amounts") as cursor:
+        yield cursor.execute("VALUES (10)")
+
+
+@contextmanager
+def savepoint_of_a_session(tx):
+    with session_of(tx) as session, session.begin_nested():
+        yield session.connection()
+
+
+@pytest.mark.parametrize("opened", [server_side_cursor, savepoint_of_a_session])
+def test_a_rollback_leaves_what_the_block_still_has_to_close(consume, opened):
+    def steps(tx, *, continues):
+        with suppress(KeyError, psycopg.errors.InFailedSqlTransaction), tx.connection, opened(tx):
+            debit_or_skip(tx.connection, 500, rolls_back=True)
+            if not continues:
+                raise KeyError
+            debit(tx.connection)
+        debit(tx.connection)
+
+    assert consume(lambda tx: steps(tx, continues=False)) == (90, None)
+    assert "continued after a rollback" in consume(lambda tx: steps(tx, continues=True))[1]
+
+
+def skips_later_savepoints(tx):
+    with suppress(psycopg.Error), tx.connection:
+        for amount in (500, 10):
+            with suppress(psycopg.Error), tx.connection.transaction():
+                debit_or_skip(tx.connection, amount)
+
+
+def catches_a_failed_fetch(tx):
+    with tx.connection.cursor("ratios") as cursor:
+        cursor.execute("SELECT 1 / (2 - number) FROM generate_series(1, 2) number")
+        for _ in range(2):
+            with suppress(psycopg.Error), tx.connection, suppress(psycopg.DataError):
+                debit(tx.connection)
+                cursor.fetchone()
+
+
+@pytest.mark.parametrize("steps", [skips_later_savepoints, catches_a_failed_fetch])
+def test_a_lost_write_does_not_pass_for_the_failed_statement(consume, steps):
+    assert "a statement failed" in str(consume(steps)[1])
+
+
+def test_a_block_can_follow_a_pipelines_recovery_from_an_error(consume):
+    def steps(tx):
+        tx.connection.execute("SAVEPOINT own")
+        debit_or_skip(tx.connection, 500)
+        with tx.connection.pipeline():
+            tx.connection.execute("ROLLBACK TO own")
+            tx.connection.execute("SELECT 1").fetchone()
+            debit_in_a_block(tx)
+
+    assert consume(steps) == (90, None)
+
+
+def test_closing_a_generator_does_not_warn_in_a_block_that_is_undone_anyway(consume):
+    def amounts(tx):
+        with tx.connection.transaction():
+            yield from (10, 500)
+
+    def steps(tx):
+        with suppress(psycopg.IntegrityError), tx.connection:
+            for amount in amounts(tx):
+                debit(tx.connection, amount)
+
+    assert consume(steps) == (100, None)
 
 
 def test_closing_a_generator_warns_only_if_that_undoes_writes(consume):

@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 from textwrap import indent
 
 import psycopg
+import pytest
 
 from claim_check.sql import PostgresInbox
 from tests.support.effort import effort
@@ -66,7 +67,8 @@ def random_program(seed):
 
 
 def execute(program, connection):
-    exec(program, {"connection": connection, "psycopg": psycopg, "suppress": suppress})  # noqa: S102 - generated above
+    names = {"__name__": __name__, "connection": connection, "psycopg": psycopg, "suppress": suppress}
+    exec(program, names)  # noqa: S102 - generated above
 
 
 def take_numbers(database):
@@ -81,6 +83,7 @@ def completes(program, database):
     return world.deliver(consumer) == []
 
 
+@pytest.mark.filterwarnings("ignore:a rollback undid the earlier writes")
 def test_random_blocks_store_what_they_do_on_plain_psycopg(database):
     database.execute(b"CREATE TABLE number (value int PRIMARY KEY)")
     with database.connection() as pooled:
