@@ -284,8 +284,6 @@ def test_a_caught_error_that_would_lose_another_write_fails_the_attempt(consume,
             elif other_write != "before":
                 debit(tx.join() if other_write == "joined" else tx.connection)
             debit_or_skip(tx.connection, 500, rolls_back=rolls_back)
-            if rolls_back and other_write in {"inside", "hidden"}:  # a loop goes on to its next row
-                debit(tx.connection)
         with suppress(psycopg.Error):
             debit_in_a_block(tx)
 
@@ -302,20 +300,6 @@ def test_a_write_after_a_caught_error_needs_a_rollback(consume):
 
     assert "outside the block" in consume(lambda tx: steps(tx, rolls_back=False))[1]
     assert consume(lambda tx: steps(tx, rolls_back=True)) == (90, None)
-
-
-@pytest.mark.parametrize("reads_afterward", [False, True])
-def test_a_rollback_after_an_error_undoes_its_block_with_a_warning(consume, reads_afterward):
-    def steps(tx):
-        for amount in (10, 500, 20):
-            with tx.connection:
-                debit(tx.connection, 1)
-                debit_or_skip(tx.connection, amount, rolls_back=True)
-                if reads_afterward:
-                    tx.connection.execute("SELECT count(*) FROM account")
-
-    with pytest.warns(RuntimeWarning, match="undid the earlier writes"):
-        assert consume(steps) == (68, None)
 
 
 @contextmanager

@@ -8,7 +8,6 @@ from contextlib import closing, suppress
 from textwrap import indent
 
 import psycopg
-import pytest
 
 from claim_check.sql import PostgresInbox
 from tests.support.effort import effort
@@ -83,7 +82,6 @@ def completes(program, database):
     return world.deliver(consumer) == []
 
 
-@pytest.mark.filterwarnings("ignore:a rollback undid the earlier writes")
 def test_random_blocks_store_what_they_do_on_plain_psycopg(database):
     database.execute(b"CREATE TABLE number (value int PRIMARY KEY)")
     with database.connection() as pooled:
