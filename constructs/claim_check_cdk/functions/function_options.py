@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from aws_cdk import PhysicalName
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
@@ -40,6 +41,14 @@ def with_environment(options: Mapping[str, Any], variables: Mapping[str, str]) -
     """Return the options with these environment variables added, and with the log level that they call for."""
     merged = {**options, "environment": {**(options.get("environment") or {}), **variables}}
     return _log_level_options(merged) | merged
+
+
+def without_fixed_name(options: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Return the options for a construct's further functions, which can't share the first one's name."""
+    remaining = dict(options or {})
+    if remaining.get("function_name") != PhysicalName.GENERATE_IF_NEEDED:
+        remaining.pop("function_name", None)
+    return remaining
 
 
 def _log_level_options(options: Mapping[str, Any]) -> dict[str, Any]:

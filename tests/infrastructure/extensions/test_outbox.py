@@ -437,3 +437,13 @@ def test_a_function_name_applies_only_to_the_sweep() -> None:
     Outbox(stack, "Outbox", destinations={"orders": make_pipeline(stack)}, function_options={"function_name": "sends"})
     functions = resources(Template.from_stack(stack), "AWS::Lambda::Function").values()
     assert [one["Handler"] for one in functions if "FunctionName" in one] == [SWEEP_HANDLER]
+
+
+def test_the_relay_keeps_a_name_that_the_cdk_generates_for_another_account() -> None:
+    app = make_stack().node.root
+    stack, other = (
+        cdk.Stack(app, f"Account{digit}", env={"account": digit * 12, "region": "eu-west-1"}) for digit in "12"
+    )
+    options = {"function_name": cdk.PhysicalName.GENERATE_IF_NEEDED}
+    outbox = Outbox(stack, "Outbox", destinations={"orders": make_pipeline(stack)}, function_options=options)
+    assert other.resolve(outbox.relay.function.function_name).startswith("account1")
