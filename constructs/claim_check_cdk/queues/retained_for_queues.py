@@ -19,7 +19,7 @@ from claim_check_cdk.base.tokens import known_seconds, lazy_number
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported, validate_at_synth, warn_at_synth
 from claim_check_cdk.retention_plan import RetentionPlan, longest
 from claim_check_cdk.rules.findings import Finding, Severity, check_final_template
-from claim_check_cdk.rules.retention import final_plan, source_queue_of
+from claim_check_cdk.rules.retention import dead_letter_queue_of, final_plan, source_queue_of
 from claim_check_cdk.rules.template import Templates
 
 _SQS_DEFAULTS: Final = {
@@ -202,13 +202,13 @@ class RetainedForQueues(Construct):
     def _plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:
         """Yield each queue with its retention plan, which calculates how long the queue's messages need their data.
 
-        Several constructs can wrap the same SQS queue. If any of those constructs has a dead-letter archive, the plan
-        includes the time that a message can spend in the archive.
+        Several constructs can wrap the same SQS queue, or share a DLQ. If any of them has a dead-letter archive, the
+        plan includes the time that a message can spend in the archive.
         """
         for queue, terms in (*self._queues, *self._indirect_queues):
             plan = queue.retention_plan(terms)
-            source = source_queue_of(queue)
-            archives = self._registry.archives.of(source) if source else []
+            resources = filter(None, (source_queue_of(queue), dead_letter_queue_of(queue)))
+            archives = [seconds for resource in resources for seconds in self._registry.archives.of(resource)]
             yield queue, replace(plan, archive=max([plan.archive, *archives]))
 
     def _direct_plan(self) -> RetentionPlan | None:

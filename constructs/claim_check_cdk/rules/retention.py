@@ -21,6 +21,12 @@ def source_queue_of(planned: object) -> sqs.IQueue | None:
     return getattr(_holder_of(planned), "queue", None)
 
 
+def dead_letter_queue_of(planned: object) -> sqs.IQueue | None:
+    """Return the DLQ of the queue behind a queue construct or a subscription, or None if none is known."""
+    redrive: sqs.DeadLetterQueue | None = getattr(source_queue_of(planned), "dead_letter_queue", None)
+    return redrive.queue if redrive else getattr(_holder_of(planned), "dead_letter_queue", None)
+
+
 def _holder_of(planned: object) -> object:
     holder: Any = planned
     while hasattr(holder, "queue") and not hasattr(holder.queue, "queue_arn"):

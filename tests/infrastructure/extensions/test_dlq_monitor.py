@@ -460,3 +460,39 @@ def test_messages_in_an_imported_dlq_are_archived_a_day_before_the_declared_rete
     parts = Parts(stack, queue=queue)
     assert parts.monitor.archive_after is not None
     assert parts.monitor.archive_after.to_days() == 6
+
+
+@pytest.mark.parametrize(
+    "days, margin, count",
+    [({}, 2, 1), ({"dead_letter_retention": 14}, 2, 0), ({"retention": 14}, 2, 0), ({}, 11, 0)],
+    ids=str,
+)
+def test_an_archive_warns_if_an_imported_dlq_may_delete_messages_first(days, margin, count):
+    stack = unbundled_stack()
+    queue = {name: cdk.Duration.days(number) for name, number in days.items()}
+    archive = ArchiveOptions(margin=cdk.Duration.days(margin))
+    Parts(stack, queue={"dead_letter_queue": imported_queue(stack), **queue}, archive=archive)
+    assert len(warnings_of(stack, "archive-imported-dlq")) == count
+
+
+@pytest.mark.parametrize("days, count", [(4, 1), (14, 0)])
+def test_an_archive_recognizes_an_import_of_the_apps_own_dlq(days, count):
+    stack = unbundled_stack()
+    dlq = sqs.Queue(stack, "Dlq", retention_period=cdk.Duration.days(days))
+    Parts(stack, queue={"dead_letter_queue": sqs.Queue.from_queue_arn(stack, "Imported", dlq.queue_arn)})
+    assert len(warnings_of(stack, "archive-imported-dlq")) == count
+
+
+def test_the_archive_of_a_shared_dlq_counts_for_all_of_its_queues():
+    stack = unbundled_stack()
+    dlq = sqs.Queue(stack, "Dlq", retention_period=cdk.Duration.days(14))
+    Parts(stack, queue={"dead_letter_queue": dlq})
+    other = MessageQueue(stack, "Other", dead_letter_queue=dlq)
+    plain = sqs.Queue(stack, "Plain", dead_letter_queue=sqs.DeadLetterQueue(queue=dlq, max_receive_count=5))
+    for queue, days in ((other, 70), (plain, 70), (MessageQueue(stack, "Unrelated"), 39)):
+        bucket = PayloadBucket(stack, f"{queue.node.id}Payloads")
+        bucket.retain_for(queue)
+        assert bucket.retention_plan().days == days
+    PayloadBucket(stack, "Stated", expiration=cdk.Duration.days(40)).retain_for(other)
+    (warning,) = warnings_of(stack, "shared-retention")
+    assert "expiration = 40 d" in warning

@@ -370,3 +370,7 @@ def test_keep_completed_warns_of_a_foreign_reader_until_it_is_listed(prefix):
 @pytest.mark.parametrize("prefix", ["exports/", "{tenant}/exports/"])
 def test_keep_completed_ignores_a_foreign_reader_of_other_keys(prefix):
     assert warnings_with_foreign_reader(prefix) == []
+
+
+def test_keep_completed_ignores_a_foreign_reader_outside_the_reconcilers_prefix():
+    assert warnings_with_foreign_reader("payloads/a/", prefix="payloads/b/") == []
