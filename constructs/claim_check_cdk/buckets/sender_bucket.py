@@ -11,7 +11,7 @@ from aws_cdk import aws_s3 as s3
 from constructs import Construct
 
 from claim_check.settings import TENANT_PLACEHOLDER, is_foreign_prefix
-from claim_check_cdk.base.validation import Mistakes, is_imported
+from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.buckets.buckets import grant_objects
 from claim_check_cdk.policies.service_access import is_foreign
 from claim_check_cdk.queues.retained_for_queues import RetainedForQueues
@@ -69,10 +69,10 @@ class SenderBucket(RetainedForQueues):
         plan = self.retention_plan()
         if plan is None:
             return super()._check_retention()
-        if is_imported(self.bucket):
+        if reason := self._why_unchecked(self.bucket):
             Annotations.of(self).add_warning_v2(
                 "claim-check:imported-bucket",
-                f"'{self.bucket.node.path}' is imported, so this app can't check its lifecycle rules. It must keep "
+                f"'{self.bucket.node.path}' {reason}, so this app can't check its lifecycle rules. It must keep "
                 f"objects that match {self._pattern} for at least {plan.days} days.",
             )
         return []
