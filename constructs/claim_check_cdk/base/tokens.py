@@ -11,9 +11,7 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-import jsii
-from aws_cdk import Duration, IResolvable, IResolveContext, ITokenResolver, Size, Token, Tokenization
-from constructs import IConstruct
+from aws_cdk import Duration, Size, Token, Tokenization
 
 from claim_check_cdk.base.cdk_versions import stable_lazy
 
@@ -93,18 +91,6 @@ def lazy_number(produce: Callable[[], int]) -> Any:
 def lazy_text(produce: Callable[[], int]) -> str:
     """Return a string token for a number that is computed at synthesis, for use in an environment variable."""
     return Token.as_string(at_synth(lambda: str(produce())))
-
-
-def peek(scope: IConstruct, token: IResolvable) -> Any:
-    """Return a lazy token's current value. Tokens inside it stay unresolved, because they may cache their result."""
-    resolver: Any = _ShallowResolver()  # Only a string or a list would need the interface's other methods.
-    return Tokenization.resolve(token, scope=scope, resolver=resolver)
-
-
-@jsii.implements(ITokenResolver)
-class _ShallowResolver:
-    def resolve_token(self, token: IResolvable, context: IResolveContext, _post_processor: object) -> object:
-        return token.resolve(context)
 
 
 def number_text(number: float) -> str:

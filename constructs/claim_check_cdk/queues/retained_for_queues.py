@@ -145,6 +145,7 @@ class RetainedForQueues(Construct):
         self._queues: list[tuple[PlannedQueue, RetentionTerms | None]] = []
         self._indirect_queues: list[tuple[PlannedQueue, RetentionTerms | None]] = []
         self._registry = Registry.of(self)
+        self._has_checked_other_stage = False
         validate_at_synth(self, self._check_retention)
         warn_at_synth(self, "claim-check:shared-retention", self._conflicts)
         check_final_template(self, self._check_final_retention)
@@ -165,6 +166,9 @@ class RetainedForQueues(Construct):
         planned.retention_plan(terms)  # Report invalid terms now instead of at synthesis.
         self._queues.append((planned, terms))
         self._register()
+        bucket = getattr(self, "bucket", None)
+        if isinstance(bucket, s3.Bucket) and Stage.of(bucket) is not Stage.of(self):
+            check_final_template(bucket, self._check_other_stage)
 
     def _register(self) -> None:
         """Record that this construct wraps its S3 bucket, so that all constructs that wrap it agree on one retention.
@@ -255,7 +259,13 @@ class RetainedForQueues(Construct):
         """Return why the template rules can't see a bucket's lifecycle rules, or None if they can."""
         if is_imported(bucket):
             return "is imported"
-        return None if Stage.of(bucket) is Stage.of(self) else "is in another stage"
+        return None if Stage.of(bucket) is Stage.of(self) or self._has_checked_other_stage else "is in another stage"
+
+    def _check_other_stage(self, templates: Templates) -> Iterator[Finding]:
+        """Check the bucket in its own stage's templates. This never runs if that stage was synthesized already."""
+        self._has_checked_other_stage = True
+        for finding in self._check_final_retention(templates):
+            yield replace(finding, severity=Severity.WARNING)
 
     def _shortfall(self, plan: RetentionPlan | None) -> list[str]:
         if plan is None or self._given is None:

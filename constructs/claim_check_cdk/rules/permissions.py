@@ -183,12 +183,18 @@ def _statements_of(
         yield from (role.expect(statement, dict, "Policies") for statement in listed(document.get("Statement")))
     for policy in templates.of_type("AWS::IAM::Policy", "AWS::IAM::RolePolicy", _MANAGED_POLICY):
         names = listed(policy.raw("Roles") or policy.raw("RoleName"))
-        is_direct = role.reference() in names or policy.reference() in listed(role.raw("ManagedPolicyArns"))
-        if is_direct or role.reference() in map(policy.template.app_wide, names):
-            keeps_denials = not only_certain_denials or (is_direct and policy.condition in {None, role.condition})
-            for statement in listed(policy.raw("PolicyDocument.Statement")):
-                if policy.expect(statement, dict, "PolicyDocument").get("Effect") != "Deny" or keeps_denials:
-                    yield statement
+        if role.reference() in names or policy.reference() in listed(role.raw("ManagedPolicyArns")):
+            statements = listed(policy.raw("PolicyDocument.Statement"))
+            is_certain = policy.condition in {None, role.condition}
+        elif role.reference() in map(policy.template.app_wide, names):  # The app imports its own role.
+            statements = [one for one in listed(policy.raw("PolicyDocument.Statement")) if isinstance(one, dict)]
+            is_certain = False
+        else:
+            continue
+        for statement in statements:
+            is_denial = policy.expect(statement, dict, "PolicyDocument").get("Effect") == "Deny"
+            if is_certain or not (is_denial and only_certain_denials):
+                yield statement
 
 
 def _names_principal(statement: dict[str, Any], role: Resource) -> bool:

@@ -12,18 +12,9 @@ from aws_cdk import aws_lambda as lambda_
 from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import ClaimCheckPipeline, DomainTable, InvalidSettingsError, PipelineDashboard
+from claim_check_cdk.base.tokens import at_synth
 from claim_check_cdk.monitoring.alarm_set import FUNCTION_ALARMS
-from tests.support.templates import (
-    STRICT,
-    findings,
-    make_stack,
-    new_stack,
-    notes_of,
-    only,
-    resources,
-    rules_of,
-    statements,
-)
+from tests.support.templates import findings, make_stack, new_stack, notes_of, only, resources, statements
 
 pytestmark = pytest.mark.slow
 
@@ -211,20 +202,12 @@ def test_a_misspelled_attribute_raises_the_usual_attribute_error() -> None:
         _ = without_alarms(make_stack(), "Scans").funktion  # type: ignore[attr-defined]
 
 
-@pytest.mark.parametrize("kind", ["consumer", "producer"])
-@pytest.mark.parametrize("source", ["Scans", "Other"])
-def test_replacing_the_variables_of_another_pipeline_warns(kind: str, source: str) -> None:
-    stack = new_stack(**STRICT)
-    pipelines = {name: without_alarms(stack, name) for name in ("Scans", "Other")}
-    own = function(stack, environment=pipelines[source].producer_environment(), **FITTING)
-    getattr(pipelines["Scans"], f"add_{kind}")(own)
-    assert rules_of(stack) == ({f"{kind}-environment"} if source == "Other" else set())
-
-
-def test_the_lazy_variables_of_a_function_are_not_computed_when_it_is_added() -> None:
+def test_the_lazy_environment_of_a_function_is_not_computed_when_it_is_added() -> None:
     stack = new_stack()
     pipeline = without_alarms(stack, "Scans")
-    pipeline.add_consumer(function(stack, environment={"TTL": pipeline.inbox.ttl_text}, **FITTING))
-    pipeline.queue.count_archive(cdk.Duration.days(90))
-    variables = only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]
-    assert int(variables["TTL"]) > 90 * 86_400
+    variables = pipeline.producer_environment()
+    own = function(stack)
+    own.node.default_child.environment = at_synth(lambda: {"variables": variables})
+    pipeline.add_producer(own)
+    variables["LATE"] = "yes"
+    assert "LATE" in only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]

@@ -660,3 +660,12 @@ def test_an_imported_dlq_that_an_override_gives_a_plain_queue_warns_of_short_ret
     PayloadBucket(stack, "Payloads").retain_for(sqs.Queue(stack, "Plain"))
     cfn_at(stack, "Plain").add_property_override("RedrivePolicy", {"deadLetterTargetArn": OTHER_QUEUE})
     assert rules_of(stack) == {"payload-retention"}
+
+
+def test_a_conditional_statement_for_an_import_of_the_role_is_not_reported() -> None:
+    stack = new_stack(**STRICT)
+    role = iam.Role.from_role_arn(stack, "Imported", pipeline(stack).function.role.role_arn)
+    cdk.CfnCondition(stack, "IsEast", expression=cdk.Fn.condition_equals(cdk.Aws.REGION, "us-east-1"))
+    mail = cdk.Fn.condition_if("IsEast", {"Effect": "Allow", "Action": "ses:*", "Resource": "*"}, cdk.Aws.NO_VALUE)
+    iam.CfnPolicy(stack, "Mail", policy_name="mail", roles=[role.role_name], policy_document={"Statement": [mail]})
+    assert rules_of(stack) == set()

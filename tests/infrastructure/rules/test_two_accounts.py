@@ -10,10 +10,19 @@ from aws_cdk import aws_sqs as sqs
 from aws_cdk import aws_ssm as ssm
 from aws_cdk.assertions import Template
 
-from claim_check_cdk import ClaimCheckPipeline, Reconciler
+from claim_check_cdk import ClaimCheckPipeline, ForeignMessages, Reconciler
 from claim_check_cdk.base.registry import is_known_same_resource, is_same_resource
 from claim_check_cdk.base.tokens import at_synth
-from tests.support.templates import STRICT, new_app, only, unbundled_stack, warnings_of, without_function
+from tests.support.templates import (
+    STRICT,
+    make_function,
+    new_app,
+    only,
+    rules_of,
+    unbundled_stack,
+    warnings_of,
+    without_function,
+)
 from tests.support.templates import pipeline as with_function
 
 pytestmark = pytest.mark.slow
@@ -167,6 +176,26 @@ def test_one_consumer_name_warns_if_a_stack_imports_the_inbox_of_another_by_arn(
     assert len(warnings_of(two, "consumer-name")) == 1
 
 
+def test_two_stacks_may_read_one_imported_queue_under_one_consumer_name():
+    one, two = two_stacks("same")
+    inbox = dynamodb.Table.from_table_name(one, "Inbox", "inbox")
+    orders = without_function(one, inbox=inbox, queue=sqs.Queue.from_queue_arn(one, "Queue", arn_of("sqs")))
+    for stack in (one, two):
+        make_function(
+            stack, environment=orders.consumer_environment(), timeout=cdk.Duration.minutes(3), memory_size=512
+        )
+    assert not warnings_of(two, "consumer-name")
+
+
+def test_two_stacks_with_one_name_never_look_up_the_same_inbox():
+    app = new_app(**STRICT)
+    for name in ("Test", "Production"):
+        stack = cdk.Stack(app, name, stack_name="shop")
+        inbox = dynamodb.Table.from_table_name(stack, "Inbox", LOOKUPS["export"](stack))
+        without_function(stack, inbox=inbox, consumer_name="orders")
+    assert not warnings_of(stack, "consumer-name")
+
+
 def stacks_in_two_stages():
     app = new_app(**STRICT)
     return [cdk.Stack(cdk.Stage(app, place, env=PLACES[place]), "Stack") for place in ("same", "account")]
@@ -180,11 +209,38 @@ def test_two_stages_may_each_consume_the_queue_of_their_own_account():
         Template.from_stack(stack).resource_count_is("AWS::Lambda::EventSourceMapping", 1)
 
 
-def test_a_bucket_in_another_stage_warns_like_an_imported_one_and_keeps_our_rule():
+def test_a_bucket_in_another_stage_keeps_our_rule():
     one, two = stacks_in_two_stages()
     short = s3.LifecycleRule(expiration=cdk.Duration.days(2))
     without_function(two, bucket=s3.Bucket(one, "Bucket", bucket_name="payloads", lifecycle_rules=[short]))
-    (warning,) = warnings_of(two, "imported-bucket")
-    assert "39 days" in warning
     rules = only(Template.from_stack(one), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
     assert [rule["ExpirationInDays"] for rule in rules] == [2, 39]
+
+
+BUCKET_USES = {
+    "payloads": lambda bucket: {"bucket": bucket},
+    "foreign": lambda bucket: {
+        "foreign": ForeignMessages(tenant_id="acme", event_type="Scan", allow_unverified=True, buckets=[bucket])
+    },
+}
+
+
+@pytest.mark.parametrize("use", BUCKET_USES)
+@pytest.mark.parametrize("days, rules", [(2, {"payload-retention"}), (90, set())])
+def test_a_bucket_in_another_stage_warns_only_if_it_expires_payloads_early(use, days, rules):
+    one, two = stacks_in_two_stages()
+    bucket = s3.Bucket(one, "Bucket", bucket_name="payloads")
+    without_function(two, **BUCKET_USES[use](bucket))
+    bucket.add_lifecycle_rule(expiration=cdk.Duration.days(days))
+    assert rules_of(one) | rules_of(two) == rules
+
+
+@pytest.mark.parametrize("use", BUCKET_USES)
+def test_a_bucket_in_a_stage_that_is_already_synthesized_warns_like_an_imported_one(use):
+    one, two = stacks_in_two_stages()
+    bucket = s3.Bucket(one, "Bucket", bucket_name="payloads")
+    cdk.Stage.of(one).synth()  # as CDK Pipelines does in add_stage()
+    without_function(two, **BUCKET_USES[use](bucket))
+    cdk.Stage.of(two).synth()
+    (warning,) = warnings_of(two, "imported-bucket")
+    assert "39 days" in warning

@@ -241,3 +241,14 @@ def test_each_table_that_scales_warns_until_its_index_scales_too(scaled, rules) 
         if name in scaled:
             table.auto_scale_global_secondary_index_write_capacity(OPEN_INDEX, min_capacity=5, max_capacity=500)
     assert rules_of(stack) == rules
+
+
+def test_an_open_index_that_is_set_on_the_cfn_table_is_not_added_again() -> None:
+    stack = new_stack()
+    table = dynamodb.TableV2(stack, "Table", partition_key=KEY)
+    keys = [{"attributeName": OPEN_SHARD, "keyType": "HASH"}, {"attributeName": OPEN_SINCE, "keyType": "RANGE"}]
+    index = {"indexName": OPEN_INDEX, "keySchema": keys, "projection": {"projectionType": "ALL"}}
+    table.node.default_child.global_secondary_indexes = [index]
+    without_function(stack, inbox=table)
+    (replica,) = only(Template.from_stack(stack), "AWS::DynamoDB::GlobalTable")["Replicas"]
+    assert "GlobalSecondaryIndexes" not in replica
