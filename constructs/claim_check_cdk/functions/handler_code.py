@@ -22,6 +22,7 @@ class HandlerCode:
 
     Attributes:
         folder: ``handler_package`` as the user wrote it.
+        has_own_modules: Whether the function loads any of the user's modules. One that doesn't only shares the asset.
         root: That folder, if its contents go in the root of the asset.
         packages: That folder, if it's copied as a Python package instead.
     """
@@ -29,18 +30,20 @@ class HandlerCode:
     handler: str
     folder: Path | None
     requirements: Path | None
+    has_own_modules: bool
     root: Path | None = None
     packages: tuple[Path, ...] = ()
 
     @classmethod
     def find(cls, handler: str, folder: Path | None, lock: Path | None, environment: Mapping[str, str]) -> HandlerCode:
         """Decide where the folder goes in the asset, and which file lists its dependencies."""
+        modules = modules_loaded(handler, environment)
         if folder is None:
-            return cls(handler, folder, lock)
+            return cls(handler, folder, lock, bool(modules))
         source = named(folder)
-        if is_root(source, modules_loaded(handler, environment)):
-            return cls(handler, folder, lock or requirements_of(source), root=source)
-        return cls(handler, folder, lock, packages=(source,))
+        if is_root(source, modules):
+            return cls(handler, folder, lock or requirements_of(source), bool(modules), root=source)
+        return cls(handler, folder, lock, bool(modules), packages=(source,))
 
     def check(self, mistakes: Mistakes) -> None:
         """Record a mistake for anything that is missing, or that would shadow another module."""

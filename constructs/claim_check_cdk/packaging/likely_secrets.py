@@ -6,7 +6,7 @@ Only the user can tell whether a file really is a secret, so a match causes a wa
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
@@ -25,20 +25,18 @@ _NAMES: Final = (
 _KEY_FILES: Final = ("*.key", "*.pem")
 _NAMED_FILES: Final = 5
 
-_PRIVATE_KEY: Final = re.compile(rb"""PRIVATE KEY(?: BLOCK)?-----(?:\\[nr]|[\s"'])*(?:[A-Za-z\d+/]{40}|Proc-Type: 4)""")
-"""A PEM header and the start of its key, even inside a string. Code that parses keys has only the header."""
+_PRIVATE_KEY: Final = re.compile(
+    rb"""PRIVATE KEY(?: BLOCK)?-----(?:\\[nr]|[\s"'])*(?:[A-Za-z\d+/]{40}[^.-]*-----END|Proc-Type: 4)"""
+)
+"""A PEM key, even inside a string. Code that parses keys has only the header, and examples have an ellipsis."""
 
 _MAX_SEARCHED_BYTES: Final = 64 * 1024
 """Larger files are data or programs, and cryptographic libraries contain keys for their self-tests."""
 
 
-def warning_about(
-    files: Iterable[Path], *, source: str = "handler_package", vendored: Collection[Path] = ()
-) -> str | None:
-    """Return a warning that lists the files that look like secrets, or None if there are none.
-
-    ``source`` says where the files came from. ``vendored`` files aren't searched, because packages include sample keys.
-    """
+def warning_about(files: Collection[Path], *, source: str = "handler_package") -> str | None:
+    """Return a warning that lists the files from ``source`` that look like secrets, or None if there are none."""
+    vendored = _vendored_among(files)  # These aren't searched, because packages include sample keys.
     found = sorted(str(file) for file in files if _is_likely_secret(file) or (file not in vendored and _has_key(file)))
     if not found:
         return None
@@ -54,6 +52,15 @@ def _is_likely_secret(file: Path) -> bool:
     links_to_hidden_file = file.is_symlink() and file.resolve().name.startswith(".")
     has_private_key = any(map(file.match, _KEY_FILES)) and b"PRIVATE KEY-----" in file.read_bytes()
     return links_to_hidden_file or has_private_key or any(map(file.match, _NAMES))
+
+
+def _vendored_among(files: Collection[Path]) -> set[Path]:
+    return {
+        record.parents[1] / line.partition(",")[0]
+        for record in files
+        if record.match("*.dist-info/RECORD")
+        for line in record.read_text(encoding="utf-8", errors="replace").splitlines()
+    }
 
 
 def _has_key(file: Path) -> bool:

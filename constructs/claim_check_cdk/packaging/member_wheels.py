@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from claim_check_cdk.packaging.code_folders import file_versions
-from claim_check_cdk.packaging.uv import THIS_PROJECT, BundlingError, find_uv, index_failure, report, run_offline_first
+from claim_check_cdk.packaging.uv import BundlingError, find_uv, index_failure, report, run_offline_first
 
 _ABOUT_THE_BUILD: Final = (".dist-info/RECORD", ".dist-info/WHEEL")
 """Files that change with the version of the build backend."""
@@ -46,7 +46,7 @@ def _build(member: Path, kept: Path, _file_versions: object) -> Path:
         settings = Path(scratch) / "setuptools.cfg"
         settings.write_text(f"[build]\nbuild_base = {scratch.replace('%', '%%')}{os.sep}build\n", encoding="utf-8")
         command = [find_uv(), "build", "--wheel", "--python", sys.executable, "--out-dir", str(output)]
-        command += THIS_PROJECT
+        command += ["--project", "."]  # UV_PROJECT may name another one.
         done = run_offline_first(command, cwd=member, DIST_EXTRA_CONFIG=str(settings))
         if done.returncode != 0:
             advice = index_failure(done) or "Fix: correct it, so that uv build --wheel succeeds in that folder."

@@ -26,12 +26,6 @@ def without_fallback(root: Path) -> set[str]:
     return set(versions_in(root)).difference(_WITH_PYTHON_FALLBACK.split())
 
 
-def files_in(root: Path) -> set[Path]:
-    """Return the files that belong to vendored packages."""
-    records = [record.read_text(encoding="utf-8", errors="replace") for record in root.glob("*.dist-info/RECORD")]
-    return {root / line.partition(",")[0] for record in records for line in record.splitlines()}
-
-
 def version_conflicts(root: Path) -> Iterator[str]:
     """Yield a warning if the folder's ``requirements.txt``, which isn't installed, excludes a vendored version."""
     file = root / "requirements.txt"

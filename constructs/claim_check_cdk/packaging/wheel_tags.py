@@ -39,11 +39,15 @@ def unfit_for_architecture(folder: Path, architecture: str) -> list[str]:
 
 def _without_tag(folder: Path, fits: Callable[[_Tag], bool]) -> list[str]:
     packages = []
+    fitting = set()  # An upgrade with pip leaves the old version's metadata behind.
     for file in sorted(folder.glob("*.dist-info/WHEEL")):
         tags = [_Tag(*parts) for parts in _TAG.findall(file.read_text(encoding="utf-8", errors="replace"))]
-        if tags and not any(map(fits, tags)):
-            packages.append(file.parent.name.partition("-")[0])
-    return packages
+        name = file.parent.name.partition("-")[0]
+        if any(map(fits, tags)):
+            fitting.add(name.lower())
+        elif tags:
+            packages.append(name)
+    return [name for name in packages if name.lower() not in fitting]
 
 
 def _fits_python(tag: _Tag, minor: int) -> bool:

@@ -28,8 +28,9 @@ def check_platform(
             unfit = [name for name in unfit if normalized(name) in vendored]
             cause = "into handler_package for another platform"
             fix = (
-                f"install them again for Linux, {declared.runtime.name}, and {declared.architecture.name}, or "
-                "acknowledge this warning if your function doesn't need their compiled modules"
+                "delete them and their .dist-info folders, and install them again for Linux, "
+                f"{declared.runtime.name}, and {declared.architecture.name}. If your function doesn't need their "
+                "compiled modules, acknowledge this warning instead"
             )
         else:
             cause = f"for {installed_for}, before an aspect or override changed the {option}"

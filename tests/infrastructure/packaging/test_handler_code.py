@@ -309,12 +309,13 @@ def test_the_error_for_an_import_from_src_says_to_drop_the_prefix(tmp_path, stac
 @pytest.mark.usefixtures("runtime")
 def test_a_private_key_is_recognized_by_its_content(tmp_path, stack) -> None:
     header = "-----BEGIN PRIVATE KEY-----"
-    key = f"{header}\n{'A' * 64}\n"
+    key = f"{header}\n{'A' * 64}\n-----END PRIVATE KEY-----\n"
     secrets = {"a.p8": key, "id_ecdsa": key.replace("BEGIN", "BEGIN OPENSSH"), "service-account.json": json.dumps(key)}
     harmless = {
         "handler.py": f"HEADER = {header!r}\n{HANDLE}",
-        "crypto/samples.py": f"KEY = {key!r}",
-        "crypto-1.0.dist-info/RECORD": "crypto/samples.py,,",
+        "README.md": key.replace("A\n", "A...\n"),
+        "vendor/crypto/samples.py": f"KEY = {key!r}",
+        "vendor/crypto-1.0.dist-info/RECORD": "crypto/samples.py,,",
     }
     pipeline_of(stack, write_files(tmp_path / "code", secrets | harmless))
     assert f"function: {', '.join(str(tmp_path / 'code' / name) for name in secrets)}. Fix" in warnings_of(stack)

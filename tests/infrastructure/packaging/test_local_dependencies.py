@@ -244,6 +244,15 @@ def test_the_uv_project_variable_does_not_select_another_projects_packages(proje
     assert set(versions_in(billing(project).path)) == {"rates", "tiny-dependency"}
 
 
+@pytest.mark.parametrize("is_absolute", [False, True])
+def test_the_uv_project_variable_selects_a_member_of_the_locks_workspace(project, monkeypatch, is_absolute):
+    add_member(workspace(project) / "packages/unused", "unused")
+    run_uv("lock")
+    monkeypatch.setenv("UV_PROJECT", str(project / "packages/billing") if is_absolute else "packages/billing")
+    asset = bundle(root=project / "packages/billing/src", requirements_lock=project / "uv.lock")
+    assert set(versions_in(asset.path)) == {"rates", "tiny-dependency"}
+
+
 def test_a_secret_is_reported_if_a_members_wheel_includes_it(project):
     run_uv("lock", workspace(project))
     write_files(project / "packages/rates", {"src/rates/.env": "", "unpackaged.env": ""})

@@ -9,13 +9,16 @@ from importlib.metadata import requires
 from pathlib import Path
 
 import pytest
+from aws_cdk import aws_lambda as lambda_
 from packaging.requirements import Requirement
 
+from claim_check_cdk import ClaimCheckFunction
 from claim_check_cdk.packaging import uv
 from claim_check_cdk.packaging.bundling import BundlingError, bundle
 from claim_check_cdk.packaging.requirements import requirements_of
 from claim_check_cdk.packaging.wheels import SUPPORTED, versions_in
 from tests.support.pages import ROOT
+from tests.support.templates import make_stack, warnings_of
 from tests.support.wheels import make_wheel, write_files
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("runtime")]
@@ -110,9 +113,9 @@ def test_uvs_constraints_and_overrides_apply_only_through_the_lock_file(wheelhou
     assert installed(project / "uv.lock") == {"imaging": "1.0", "codec": "1.0", **OURS}
 
 
-def url_of(wheelhouse, name):
+def url_of(wheelhouse, name, algorithm="sha256"):
     wheel = wheelhouse / f"{name}-1.0-py3-none-any.whl"
-    return f"{name} @ {wheel.as_uri()}#sha256={hashlib.sha256(wheel.read_bytes()).hexdigest()}"
+    return f"{name} @ {wheel.as_uri()}#{algorithm}={hashlib.new(algorithm, wheel.read_bytes()).hexdigest()}"
 
 
 def test_pip_freeze_output_with_one_hashed_url_is_installed_and_verified(tmp_path, wheelhouse):
@@ -123,6 +126,22 @@ def test_pip_freeze_output_with_one_hashed_url_is_installed_and_verified(tmp_pat
         installed(file, build_dir=tmp_path / "empty")
     file.write_text(re.sub(r"#sha256=\w+", re.search(r"#sha256=\w+", str(refused.value))[0], file.read_text()))
     assert "replaced" in (bundle(requirements_lock=file).path / "imaging" / "__init__.py").read_text()
+
+
+def test_hashed_urls_can_use_different_algorithms(tmp_path, wheelhouse):
+    make_wheel(wheelhouse, "colors")
+    lines = [url_of(wheelhouse, "imaging"), url_of(wheelhouse, "colors", "sha512")]
+    assert set(installed(project_with(tmp_path / "project", "requirements.txt", *lines))) == {
+        "imaging",
+        "colors",
+        *OURS,
+    }
+
+
+def test_a_file_with_a_hashed_url_can_require_hashes_for_all_lines(tmp_path, wheelhouse):
+    lines = ["--require-hashes", url_of(wheelhouse, "imaging"), "codec==1.0"]
+    with pytest.raises(BundlingError, match="Every line needs hashes"):
+        installed(project_with(tmp_path / "project", "requirements.txt", *lines))
 
 
 def test_a_file_of_hashed_urls_is_installed_as_it_is(tmp_path, wheelhouse):
@@ -143,13 +162,29 @@ def test_a_vendored_version_is_reported_if_the_requirements_exclude_it(tmp_path,
     assert ["imaging 1.4" in warning for warning in bundle(root=root).warnings] == [True] * is_reported
 
 
-@pytest.mark.parametrize("supported, count", [("==3.11.*", 1), (">=3.11.2,<3.14", 1), (">=3.11.2", 0)])
-def test_a_uv_lock_that_excludes_the_runtime_is_reported(tmp_path, supported, count):
-    file = project_with(tmp_path / "project", "uv.lock", "codec")
+def locked_for(project, pythons):
+    file = project_with(project, "uv.lock", "codec")
     for part in (file, file.with_name("pyproject.toml")):
-        part.write_text(part.read_text().replace(">=3.11", supported))
-    assert len(bundle(requirements_lock=file, python_version="3.14").warnings) == count
-    assert bundle(requirements_lock=file, python_version="3.11").warnings == ()
+        part.write_text(part.read_text().replace(">=3.11", pythons))
+    return file
+
+
+@pytest.mark.parametrize("supported, count", [("==3.11.*", 1), (">=3.11.2,<3.13", 1), (">=3.11.2", 0)])
+def test_a_uv_lock_that_excludes_the_runtime_is_reported(tmp_path, supported, count):
+    file = locked_for(tmp_path / "project", supported)
+    stack = make_stack()
+    oldest = {"runtime": lambda_.Runtime.PYTHON_3_11}
+    ClaimCheckFunction(stack, "Default", handler="codec.handle", requirements_lock=file)
+    ClaimCheckFunction(stack, "Advised", handler="codec.handle", requirements_lock=file, function_options=oldest)
+    assert len(warnings_of(stack, "dependencies")) == count
+
+
+def test_a_uv_locks_python_is_not_reported_for_a_function_that_runs_only_the_library(tmp_path, runtime):
+    write_files(runtime, {"handlers.py": "dead_letters = print"})
+    stack = make_stack()
+    lock = locked_for(tmp_path / "project", "==3.11.*")
+    ClaimCheckFunction(stack, "Monitor", handler="claim_check.handlers.dead_letters", requirements_lock=lock)
+    assert warnings_of(stack, "dependencies") == []
 
 
 def test_paths_are_relative_to_the_requirements_file(tmp_path) -> None:

@@ -6,7 +6,7 @@ import pytest
 from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_secretsmanager as secretsmanager
 
-from claim_check_cdk import ClaimCheckFunction, PostgresMigration, PostgresStore
+from claim_check_cdk import ClaimCheckFunction, DlqMonitor, MessageQueue, PostgresMigration, PostgresStore
 from claim_check_cdk.packaging.wheel_tags import unfit_for_architecture, unfit_for_runtime
 from tests.support.templates import make_function, make_stack, warnings_of, without_function
 from tests.support.wheels import write_files
@@ -114,3 +114,16 @@ def test_a_vendored_package_is_reported_if_it_needs_another_platform(tmp_path, n
     warnings = warnings_of(stack, "asset-platform")
     assert [warning.split(": ")[1] for warning in warnings] == expected
     assert all(f"({name})" in warning for warning in warnings)
+
+
+def test_metadata_that_an_upgrade_left_behind_is_ignored(tmp_path):
+    write_files(code_with(tmp_path, COMPILED), {"Fast-0.9.dist-info/WHEEL": "Tag: cp314-cp314-win_amd64"})
+    assert unfit_for_architecture(tmp_path, "arm64") == []
+
+
+@pytest.mark.slow
+def test_vendored_packages_are_not_reported_for_a_function_that_runs_only_the_library(tmp_path):
+    stack = make_stack()
+    code = code_with(tmp_path, "cp312-cp312-manylinux2014_x86_64")
+    DlqMonitor(stack, "Monitor", queue=MessageQueue(stack, "Queue"), consumer_name="billing", handler_package=code)
+    assert warnings_of(stack, "asset-platform") == []
