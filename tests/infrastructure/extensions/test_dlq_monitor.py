@@ -483,6 +483,14 @@ def test_an_archive_recognizes_an_import_of_the_apps_own_dlq(days, count):
     assert len(warnings_of(stack, "archive-imported-dlq")) == count
 
 
+def test_an_archive_accepts_the_dlq_retention_that_the_wrapped_queue_states():
+    stack = unbundled_stack()
+    stated = cdk.Duration.days(14)
+    wrapped = MessageQueue(stack, "Wrapped", dead_letter_queue=imported_queue(stack), dead_letter_retention=stated)
+    Parts(stack, queue={"queue": wrapped.queue})
+    assert warnings_of(stack, "archive-imported-dlq") == []
+
+
 def test_the_archive_of_a_shared_dlq_counts_for_all_of_its_queues():
     stack = unbundled_stack()
     dlq = sqs.Queue(stack, "Dlq", retention_period=cdk.Duration.days(14))

@@ -357,14 +357,19 @@ def warnings_with_foreign_reader(read_prefix, *, is_listed=False, **options):
     consumers = [owner, reader] if is_listed else [owner]
     keep = cdk.Duration.days(7)
     Reconciler(stack, "Reconciler", bucket=owner.bucket, consumers=consumers, keep_completed=keep, **options)
-    return [warning for warning in warnings_of(stack, "keep-completed") if "not listed" in warning]
+    return warnings_of(stack, "keep-completed")
 
 
 @pytest.mark.parametrize("prefix", ["", "payloads/{tenant}/"])
-def test_keep_completed_warns_of_a_foreign_reader_until_it_is_listed(prefix):
+def test_keep_completed_warns_of_a_foreign_reader(prefix):
     (warning,) = warnings_with_foreign_reader(prefix)
     assert "Stack/Reader" in warning
-    assert warnings_with_foreign_reader(prefix, is_listed=True) == []
+    assert "narrow its foreign.prefix" in warning
+
+
+def test_keep_completed_warns_only_that_it_deletes_nothing_if_a_foreign_reader_is_listed():
+    (warning,) = warnings_with_foreign_reader("", is_listed=True)
+    assert "never deleted early" in warning
 
 
 @pytest.mark.parametrize("prefix", ["exports/", "{tenant}/exports/"])
