@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from psycopg import errors
 
+from claim_check.consume.commit_checks import MAY_LACK_ROWS
 from claim_check.sql.statements import changes_rows
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ _RAISE: Final = "exec_stmt_raise"
 """The server's function for PL/pgSQL's ``RAISE``, with which a trigger can give a bad row any SQLSTATE."""
 
 _MAY_LACK_GOOD_ROWS: Final = (
-    "{} was caught, so the commit may lack good rows. Fix: check the table's columns, partitions, sequences, and "
+    f"{{}} was caught, so {MAY_LACK_ROWS}. Fix: check the table's columns, partitions, sequences, and "
     "privileges, and catch only the errors that you expect"
 )
 
