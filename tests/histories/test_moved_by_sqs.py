@@ -32,6 +32,7 @@ def test_a_skipped_event_can_be_rerun_after_a_redrive_has_deleted_its_message(sy
     system.deploy(store_url, once_per="upload", on_poison=on_poison)
     dlq = fail_and_move(system, payload)
     system.run("inbox skip a --go")
+    assert "redrive it to save a copy" in " ".join(system.run("inbox rerun --id a --go", code=1).split())
     system.run("dlq redrive --go")
     assert (dlq.messages, system.applied("billing")) == ([], [])
     system.run("inbox rerun --id a --go")
