@@ -3,8 +3,6 @@
 from concurrent.futures import ThreadPoolExecutor
 from unittest.mock import Mock
 
-import boto3
-import moto
 import pytest
 import sqlalchemy
 from aws_lambda_powertools.utilities.idempotency import DynamoDBPersistenceLayer, idempotent_function
@@ -23,16 +21,16 @@ EVENT = Event.json({}, event_type="Booked", tenant_id="acme", message_id="order-
 
 
 @pytest.fixture
-def dynamodb():
-    with moto.mock_aws():
-        client = boto3.client("dynamodb", region_name="us-east-1")
-        client.create_table(
-            TableName="items",
-            BillingMode="PAY_PER_REQUEST",
-            KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
-            AttributeDefinitions=[{"AttributeName": "id", "AttributeType": "S"}],
-        )
-        yield client
+def dynamodb(embedded_aws):
+    client = embedded_aws.dynamodb
+    client.create_table(
+        TableName="items",
+        BillingMode="PAY_PER_REQUEST",
+        KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "id", "AttributeType": "S"}],
+    )
+    yield client
+    client.delete_table(TableName="items")
 
 
 @pytest.fixture
