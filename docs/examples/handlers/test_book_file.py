@@ -13,7 +13,7 @@ class EmptyFile(PermanentError):
 def handle(message: Message, tx: Transaction) -> None:
     if not message.content_length:
         raise EmptyFile("the file is empty")
-    key = f"{message.tenant_id}#{message.message_id}"  # an ID is unique only within its tenant
+    key = f"{message.tenant_id}#{message.idempotency_key}"  # the idempotency key defaults to the event's ID
     tx.put(FILES, {"id": key, "size": len(message.read())})
 
 
