@@ -58,7 +58,7 @@ class OrdersStack(AppStack):
             dead_letter_retention=settings.dead_letter_retention,
             **self.common,
         )
-        self.pipeline.grant_handler_table(self.orders.table, ["get", "put"])
+        self.pipeline.grant_handler_table(self.orders.table, ["get", "check", "put"])
         self.outbox = Outbox(
             self,
             "Outbox",
