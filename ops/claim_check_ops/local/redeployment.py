@@ -34,11 +34,10 @@ class RunningAws(EmbeddedAws):
     """The emulator that another process runs for this folder, as far as a deployment needs it.
 
     Raises:
-        EmbeddedAwsError: No emulator is running, or it can't take a deployment.
+        EmbeddedAwsError: No emulator is running, or it's still starting.
     """
 
     def __init__(self) -> None:
-        super().__init__()
         self._variables: dict[str, str] = {}
         try:
             adopt(self._variables)
@@ -52,12 +51,18 @@ class RunningAws(EmbeddedAws):
                 'Fix: wait until `claim-check local up` prints "Deployed". If it already has, restart it'
             )
         self.options: Final = DeployOptions(**json.loads((self.folder / _FILE).read_bytes()))
-        if self.options.enforce_iam:
-            raise EmbeddedAwsError(
-                "With --enforce-iam, the emulator can deny allowed calls after a stack update. "
-                "Fix: press Ctrl-C where `claim-check local up` is running, and run that command again"
-            )
+        super().__init__(enforce_iam=self.options.enforce_iam)
         self._target = Target(self._variables["CDK_DEFAULT_ACCOUNT"], self._variables["CDK_DEFAULT_REGION"])
+
+    @property
+    def endpoint_url(self) -> str:
+        """The endpoint URL for all AWS services."""
+        return self._variables["AWS_ENDPOINT_URL"]
+
+    @property
+    def ca_bundle(self) -> Path | None:
+        """The path of the certificate that clients must trust, or None if TLS is off."""
+        return Path(self._variables["AWS_CA_BUNDLE"]) if self.enforce_iam else None
 
     @property
     def folder(self) -> Path:

@@ -43,6 +43,7 @@ def test_dlq_show_searches_the_log_for_the_id_that_the_consumer_logged(tmp_path,
 def test_local_up_leaves_out_the_outputs_that_are_meant_for_programs():
     settings = {"PipelineProducerEnvironment1A": "{}", "PipelineWorkerEnvironment2B": "{}"}
     assert deployed_lines({"Shop": settings}) == ["Deployed."]
+    assert deployed_lines({"Data": {"ExportsOutputRefQueue": "q", "PublishOutputFnGetAttQueue": "q"}}) == ["Deployed."]
     assert deployed_lines({"Shop": settings | {"Table": "t"}}) == ["Deployed. Outputs:", "  Shop.Table = t"]
 
 

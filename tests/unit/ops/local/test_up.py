@@ -152,9 +152,3 @@ def test_local_deploy_needs_a_running_emulator():
 def test_local_deploy_refuses_an_emulator_that_is_starting_or_from_an_earlier_release(variables):
     with running.announce(variables):
         assert "still starting, or a version before 0.14" in why_not_deployed()
-
-
-def test_with_enforced_iam_both_commands_advise_a_restart(variables):
-    assert CliRunner().invoke(app, ["local", "up", "--enforce-iam"]).stdout.endswith("run this command again\n")
-    with running.announce(variables):
-        assert "Fix: press Ctrl-C" in why_not_deployed()
