@@ -41,7 +41,8 @@ class RetentionTerms:
             or rule's DLQ. Defaults to zero, for producers that send directly to the queue.
         redrive_rounds: How many times a dead-lettered message can be redriven.
         triage: How long a message can spend outside any queue or archive before it's redriven. Defaults to one day.
-        audit: Extra time to keep data after its message can no longer be redriven. Defaults to zero.
+        audit: Extra time to keep data after its message can no longer be redriven. Defaults to zero. A `Reconciler`
+            with ``keep_completed`` deletes completed payloads without waiting for it.
     """
 
     before_send: Duration = field(default_factory=lambda: Duration.days(1))
@@ -251,7 +252,11 @@ class RetainedForQueues(Construct):
 
     def _check_retention(self) -> list[str]:
         if self._given is None and not self._longest_given() and self.retention_plan() is None:
-            fix = f"Fix: call retain_for(queue), or pass {self._argument}."
+            fix = (
+                f"Fix: if you removed its last pipeline, keep the deployed period by setting {self._argument} to the "
+                "ExpirationInDays of the deployed bucket's expire-payloads rule. Call retain_for(queue) only for a new "
+                "resource: it leaves out a pipeline's retention_terms and subscriptions, so data can expire sooner."
+            )
             return [f"{self._argument} = None: there is no queue to compute it from. {fix}"]
         return self._shortfall(self._direct_plan())
 
@@ -259,7 +264,9 @@ class RetainedForQueues(Construct):
         """Return why the template rules can't see a bucket's lifecycle rules, or None if they can."""
         if is_imported(bucket):
             return "is imported"
-        return None if Stage.of(bucket) is Stage.of(self) or self._has_checked_other_stage else "is in another stage"
+        # A stage that encloses this construct hasn't been checked yet, because the CDK synthesizes inner stages first.
+        is_checked = self._has_checked_other_stage or Stage.of(bucket) in self.node.scopes
+        return None if is_checked else "is in another stage"
 
     def _check_other_stage(self, templates: Templates) -> Iterator[Finding]:
         """Check the bucket in its own stage's templates. This never runs if that stage was synthesized already."""

@@ -121,6 +121,34 @@ def test_an_audit_term_keeps_data_longer_in_the_deployed_bucket_and_inbox(deploy
     assert days_kept(after) == tuple(days + 90 for days in days_kept(deployed))
 
 
+def test_the_bucket_and_inbox_keep_their_period_when_their_last_pipeline_is_removed():
+    def stateful_stack(period=None):
+        stack = new_stack(**STRICT)
+        bucket = PayloadBucket(stack, "Payloads", expiration=period)
+        inbox = InboxTable(stack, "Inbox", time_to_live=period)
+        return stack, {
+            "queue": MessageQueue(stack, "Queue", function_timeout=TIMEOUT),
+            "bucket": bucket,
+            "inbox": inbox,
+        }
+
+    before, parts = stateful_stack()
+    audit = RetentionTerms(audit=Duration.days(365))
+    pipeline(Stack(before.node.root, "Stateless"), retention_terms=audit, **parts)
+    rules = only(Template.from_stack(before), BUCKET)["LifecycleConfiguration"]["Rules"]
+    (days,) = {rule["ExpirationInDays"] for rule in rules if rule["Id"] == "expire-payloads"}
+    assert days == 404
+
+    with pytest.raises(RuntimeError) as error:
+        Template.from_stack(stateful_stack()[0])
+    first_advice = re.findall(r"Fix: [^.]*setting (\w+) to [^.]*ExpirationInDays", str(error.value))
+    assert sorted(first_advice) == ["expiration", "time_to_live"]
+
+    after, parts = stateful_stack(Duration.days(days))
+    assert changes(before, after) == set()
+    assert after.resolve(parts["inbox"].ttl_seconds) == days * DAY
+
+
 def test_constructs_with_exact_times_can_take_over_the_deployed_bucket_and_inbox(deployed):
     after = new_stack(**STRICT)
     parts = stand_in(after)

@@ -278,6 +278,18 @@ def test_a_bucket_in_another_stage_warns_only_if_it_expires_payloads_early(use, 
 
 
 @pytest.mark.parametrize("use", BUCKET_USES)
+@pytest.mark.parametrize("days, rules", [(2, {"payload-retention"}), (90, set())])
+def test_a_stage_that_reads_a_top_level_stacks_bucket_warns_only_if_it_expires_payloads_early(use, days, rules):
+    app = new_app(**STRICT)
+    shared = cdk.Stack(app, "Shared", env=HOME)
+    staged = cdk.Stack(cdk.Stage(app, "Production", env=PLACES["account"]), "Stack")
+    bucket = s3.Bucket(shared, "Bucket", bucket_name="payloads")
+    without_function(staged, **BUCKET_USES[use](bucket))
+    bucket.add_lifecycle_rule(expiration=cdk.Duration.days(days))
+    assert rules_of(staged) | rules_of(shared) == rules
+
+
+@pytest.mark.parametrize("use", BUCKET_USES)
 def test_a_bucket_in_a_stage_that_is_already_synthesized_warns_like_an_imported_one(use):
     one, two = stacks_in_two_stages()
     bucket = s3.Bucket(one, "Bucket", bucket_name="payloads")
