@@ -40,6 +40,19 @@ def test_a_new_projects_workflow_reports_the_findings_of_a_stack_in_a_stage(tmp_
     assert done.returncode == 1
 
 
+def test_the_stack_test_fails_for_a_finding_that_is_only_a_warning(monkeypatch):
+    example = load("quickstart/test_stack.py")
+    create = example.ClaimCheckPipeline
+
+    def with_a_finding(*arguments, **options):
+        queue = create(*arguments, **options).queue.queue
+        queue.node.default_child.add_property_override("VisibilityTimeout", 1)
+
+    monkeypatch.setattr(example, "ClaimCheckPipeline", with_a_finding)
+    with pytest.raises(RuntimeError, match="claim-check:visibility"):
+        example.test_the_stack_has_no_findings_and_retries_a_failed_message_alone()
+
+
 def test_only_an_uninterrupted_load_of_four_items_reveals_an_early_return():
     def save(keys, tx):
         for key in keys:
