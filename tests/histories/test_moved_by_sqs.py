@@ -1,11 +1,15 @@
 """The commands are right about a message that SQS moved to the DLQ, although its row still awaits a retry."""
 
+import base64
+import json
+import random
 from pathlib import Path
 
 import pytest
+from aws_cdk import Size
 from botocore.exceptions import ClientError
 
-from tests.support.simulation.shop import LARGE, TENANT, inline
+from tests.support.simulation.shop import LARGE, TENANT, inline, pipeline
 from tests.support.simulation.subscribers import Subscribers
 
 
@@ -37,6 +41,30 @@ def test_a_skipped_event_can_be_rerun_after_a_redrive_has_deleted_its_message(sy
     assert (dlq.messages, system.applied("billing")) == ([], [])
     system.run("inbox rerun --id a --go")
     assert system.applied("billing") == ["a"]
+
+
+def with_large_messages(stack):
+    pipeline(stack, inline_limit=Size.kibibytes(900))
+
+
+def test_following_the_advice_saves_a_skipped_message_that_is_too_large_to_copy(account, shop, tmp_path):
+    def run(*command):
+        return " ".join(account.cli(*command).output.split())
+
+    payload = json.dumps({"noise": base64.b64encode(random.Random(0).randbytes(400_000)).decode()}).encode()
+    shop.deploy(with_large_messages)
+    shop.error = RuntimeError()
+    shop.publish("a", payload)
+    account.wait(seconds=1)
+    shop.queue._move(shop.queue.messages[0], shop.dlq)
+    account.wait(minutes=20)
+    assert "deleted without a copy" in run("inbox skip a --go")
+
+    if "first run `claim-check dlq export`" in run("inbox rerun --id a --go"):
+        run("dlq export a", tmp_path / "saved")
+    run("dlq redrive --go")
+    assert (shop.dlq.messages, "even when compressed" in run("inbox rerun --id a --go")) == ([], True)
+    assert payload in [file.read_bytes() for file in tmp_path.glob("saved/*")]
 
 
 def test_a_skipped_message_is_saved_even_if_no_consumer_has_seen_it_since_its_redrive(account, system):

@@ -45,7 +45,8 @@ def after_skip(row: InboxRow) -> str:
     if last_reason(row)[0] == WAITING:
         when = "when the handler's wait ends"
     elif row.state == "FAILED":
-        when += f" of the last one (by {iso(row.updated_at + DEFAULT_BACKOFF.cap)})"
+        latest = iso(row.updated_at + DEFAULT_BACKOFF.cap)
+        when += f" of the last one (by {latest}), unless the handler asked for a longer delay"
     return f"The message is deleted and its group continues at the next attempt, {when}."
 
 
