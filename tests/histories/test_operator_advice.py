@@ -11,7 +11,7 @@ from claim_check import InvalidPayload, RetryLater
 from claim_check.settings import IngestSettings
 from claim_check_cdk import ArchiveOptions, DlqMonitor, FifoOptions, ForeignMessages, S3Ingest
 from claim_check_ops.shell.terminal import iso
-from tests.support.runbook import RUNBOOK, commands, commands_in, section
+from tests.support.runbook import commands, commands_in, row_about, section
 from tests.support.simulation.shop import APPLY_DELETE, APPLY_PUT, HANDLER_PACKAGE, TENANT, Broken, csv_file, inline
 from tests.support.simulation.subscribers import CONSUMERS, Subscribers
 
@@ -31,11 +31,6 @@ def numbers(*limits):
 
 def file_of(rows):
     return "\n".join(["number", *rows, ""]).encode()
-
-
-def runbook_row(title):
-    (row,) = [line for line in RUNBOOK.splitlines() if line.startswith("|") and title in line.split("|")[1]]
-    return row
 
 
 def send_to_billing(system, rows, *options):
@@ -72,7 +67,7 @@ def test_a_completed_event_is_processed_again_by_one_consumer_only(account, syst
     assert results(system) == [numbers(3) * 2, numbers(3)]
 
 
-@pytest.mark.parametrize("source, advice", [("topic", ONLY_HERE), ("bucket", SEND_THE_FILE)])
+@pytest.mark.parametrize("source, advice", [("topic", ONLY_HERE), ("bucket", "#start-a-load-over")])
 def test_one_consumer_starts_a_load_over_while_the_other_has_yet_to_read_the_file(system, source, advice):
     system.deploy(once_per="name", versioned=False)
     system.pause("shipping")
@@ -119,7 +114,7 @@ def test_an_overwritten_version_is_sent_again_only_if_it_is_still_missing_after_
 
     advice = system.run("catch-up --go", code=1)
     assert "wait until the queue is empty" in advice
-    assert "Wait until the queue is empty" in runbook_row("OVERWRITTEN")
+    assert "Wait until the queue is empty" in row_about("OVERWRITTEN")
     system.drain()
     if system.report("catch-up")["overwritten"]:
         assert SEND_THE_FILE in advice
@@ -148,7 +143,7 @@ def test_fifo_dead_letters_with_several_causes_keep_their_order(system):
     system.publish("queued")
 
     assert "without filters such as --reason" in system.run("dlq redrive --reason Broken")
-    step = runbook_row("**Redrive**")
+    step = row_about("**Redrive**")
     assert "leave out `--reason`" in step
     system.function("billing").enabled = True
     system.run(commands_in(step)[0].replace("--reason CODE", ""))
@@ -169,7 +164,7 @@ def test_an_overwritten_file_is_restored_only_if_the_newer_upload_does_not_corre
     error, _, next_steps = system.run("dlq show", message_id).partition("It cannot be redriven")
     assert "newer upload corrects" in error
     assert "newer upload" in next_steps
-    assert "newer upload corrects" in runbook_row("MissingPayload")
+    assert "newer upload corrects" in row_about("MissingPayload")
     if is_correction:
         system.run("dlq delete --go --id", message_id)
     else:
@@ -255,7 +250,7 @@ def test_events_that_sns_wrapped_are_recovered_from_the_dlq_and_the_backlog(acco
     publish_wrapped("queued")
 
     assert "foreign=ForeignMessages()" in system.run("dlq list")
-    assert "foreign=ForeignMessages()" in runbook_row("InvalidEnvelope")
+    assert "foreign=ForeignMessages()" in row_about("InvalidEnvelope")
     system.deploy(on_poison="dead-letter", foreign=ForeignMessages())
     system.run("dlq redrive --go")
     assert results(system) == [["queued", "a"], ["a", "queued"]]
@@ -270,7 +265,7 @@ def test_a_waiting_message_is_healthy_until_sqs_dead_letters_it_and_can_then_be_
     status = system.run("status")
     assert "1 message is waiting at the handler's request" in status
     assert "failed" not in status
-    assert "export-1" in system.run(commands_in(runbook_row("Waiting"))[0])
+    assert "export-1" in system.run(commands_in(row_about("Waiting"))[0])
     account.wait(hours=2)
     system.errors = {}
     system.run("dlq redrive --reason Waiting --go")

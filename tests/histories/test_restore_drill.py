@@ -8,11 +8,13 @@ import jmespath
 import pytest
 from botocore.exceptions import ClientError
 
+from claim_check import Event, Table
 from claim_check.aws import postgres
+from claim_check.outbox import Outbox
 from claim_check.tables import TTL
 from claim_check_ops.shell.terminal import iso
-from tests.support.runbook import steps
-from tests.support.simulation.shop import csv_file
+from tests.support.runbook import section, steps
+from tests.support.simulation.shop import TENANT, csv_file
 from tests.support.simulation.warehouse import CONSUMERS, Warehouse
 
 STEPS = dict(enumerate(steps("A database was restored"), start=1))
@@ -36,7 +38,7 @@ class Operator:
         for number in range(first, last + 1):
             if number == 4:
                 self.warehouse.restore(self._backup)
-            for consumer in CONSUMERS:
+            for consumer in (name for name in CONSUMERS if name not in self.warehouse.elsewhere):
                 for line in (line for line in STEPS[number] if "NAME" in line):
                     self._succeed(self._for_consumer(line, consumer))
             for line in (line for line in STEPS[number] if "NAME" not in line):
@@ -196,6 +198,54 @@ def test_groups_keep_their_order_if_only_some_of_their_events_get_new_ids(wareho
 
     operator.take_steps(1, len(STEPS))
     assert {group: warehouse.tables()[f"shipped {group}"] for group in orders} == orders
+
+
+class NumberedWarehouse(Warehouse):
+    """Takes the IDs of shipments from a sequence, and ships them in another database."""
+
+    elsewhere = ("shipping",)
+
+    def shipments(self):
+        return {item["sk"]["S"]: item["pk"]["S"] for item in self.account.tables.items(self._effects_table())}
+
+    def cancel(self, shipment_id):
+        key = {"pk": {"S": self.shipments()[shipment_id]}, "sk": {"S": shipment_id}}
+        self.account.aws.dynamodb.delete_item(TableName=self._effects_table(), Key=key)
+
+    def _handle(self, message, tx):
+        self.account.clock.advance(0.01)
+        if message.event_type == "Shipped":
+            table = Table(self._effects_table(), partition_key="pk", sort_key="sk")
+            tx.put(table, {"pk": message.json(), "sk": message.message_id})
+            return
+        (number,) = tx.connection.execute("SELECT nextval('shipment')").fetchone()
+        fields = {"event_type": "Shipped", "tenant_id": TENANT, "group_id": "a", "message_id": str(number)}
+        Outbox.from_environment().stage(Event.json(message.message_id, **fields), tx)
+
+
+@pytest.mark.parametrize("store_url", ["postgres"], indirect=True)
+def test_events_with_ids_from_a_sequence_take_effect_once_in_a_consumer_that_was_not_restored(
+    account, store_url, monkeypatch
+):
+    before_recovery, _, afterward = section("A database was restored").partition("**Start only the consumers")
+    with ExitStack() as cleanup:
+        warehouse = NumberedWarehouse(account, store_url, monkeypatch, cleanup)
+        warehouse._execute("CREATE SEQUENCE shipment")
+        operator = Operator(warehouse)
+        warehouse._execute("SELECT nextval('shipment')")  # a transaction that rolled back leaves a gap
+        for name in "xyz":
+            warehouse.publish("a", name)
+        ((last_id,),) = warehouse._execute("SELECT last_value FROM shipment")
+
+        operator.take_steps(1, 4)
+        if "from a sequence, advance it" in before_recovery:
+            warehouse._execute(f"SELECT setval('shipment', {last_id})")
+        operator.take_steps(5, 8)
+        if "from a sequence, those consumers have now processed it twice, so undo the earlier" in afterward:
+            for shipment_id in operator.undone_in_outbox():
+                warehouse.cancel(shipment_id)
+        warehouse.publish("a", "next")
+        assert sorted(warehouse.shipments().values()) == ["next", "x", "y", "z"]
 
 
 on_dynamodb = pytest.mark.parametrize("store_url", ["dynamodb"], indirect=True)

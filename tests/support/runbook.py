@@ -35,3 +35,18 @@ def section(heading: str, page: str = RUNBOOK) -> str:
     """The text between a heading and the next one."""
     (text,) = re.findall(rf"^##+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", page, re.DOTALL | re.MULTILINE)
     return str(text)
+
+
+def row_about(title: str) -> str:
+    """The runbook's table row whose first cell contains ``title``."""
+    (row,) = [line for line in RUNBOOK.splitlines() if line.startswith("|") and title in line.split("|")[1]]
+    return row
+
+
+def with_links(advice: str) -> str:
+    """A page's or a command's advice, followed by the runbook's sections and rows that its links lead to."""
+    targets = {one.lower().replace(" ", "-"): section(one) for one in re.findall(r"^## (.+)$", RUNBOOK, re.MULTILINE)}
+    targets |= {anchor: row for row, anchor in re.findall(r'^(\| <a id="([\w-]+)">.+)$', RUNBOOK, re.MULTILINE)}
+    for anchor in re.findall(r"docs/runbook\.md#([\w-]+)", advice):
+        advice += targets[anchor]
+    return advice + "".join(targets.get(anchor, "") for anchor in re.findall(r"\]\(#([\w-]+)\)", advice))

@@ -27,6 +27,11 @@ PAUSE_SECONDS: Final = 2.0
 
 SKIP_FIX: Final = "or complete the event as it is with claim-check inbox skip"
 
+START_OVER: Final = "follow docs/runbook.md#start-a-load-over, which says what to undo"
+"""Only a link, because the safe steps depend on staged events, on what the handler reads, and on other consumers."""
+
+START_FILE_OVER: Final = f"{START_OVER}, and whether to upload the file under another name"
+
 LOOP_MARK: Final = "loop-"
 """Digest prefix for a ``tx.resumable`` loop over rows that earlier releases count differently.
 
@@ -37,7 +42,7 @@ _REPLACEMENT_DIFFERS: Final = (
     "the new file does not begin with the {:,} items that are already committed, so none of it was loaded. "
     "Fix: supply a file that changes only later items, with claim-check dlq replace, or by another upload if "
     'load_from has once_per="name". If an earlier replacement committed items, start from that file. Earlier rows '
-    "that were rejected must stay rejected. To start over, undo these items first, and then use a new ID or name"
+    f"that were rejected must stay rejected. To start over, {START_OVER}"
 )
 
 _Loader = TypeVar("_Loader", bound="Loader")

@@ -78,8 +78,8 @@ _FILE_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
     "missing": (
         ErrorCode.MISSING_PAYLOAD,
         (
-            "its file was overwritten or deleted. If a newer upload corrects it, undo any items that this one has "
-            f"committed, and delete the message. Otherwise, {_RESTORE}. "
+            "its file was overwritten or deleted. If a newer upload corrects it, follow "
+            f"docs/runbook.md#missingpayload, which says whether to undo its committed items. Otherwise, {_RESTORE}. "
             'Unless load_from has once_per="name", another upload repeats whatever this one has committed'
         ),
     ),

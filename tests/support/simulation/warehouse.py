@@ -20,8 +20,11 @@ CONSUMERS = ("bookings", "shipping")
 """Upstream first."""
 
 
-def build(stack, *, in_postgres, stream_arn):
-    """With the restored outbox's ``stream_arn``, use the restored tables as the runbook says."""
+def build(stack, *, in_postgres, stream_arn, elsewhere=()):
+    """With the restored outbox's ``stream_arn``, use the restored tables as the runbook says.
+
+    The consumers in ``elsewhere`` use DynamoDB instead of the PostgreSQL server.
+    """
 
     def imported(name, **attributes):
         return stream_arn and dynamodb.Table.from_table_attributes(
@@ -39,7 +42,7 @@ def build(stack, *, in_postgres, stream_arn):
             handler_package=HANDLER_PACKAGE,
             handler_environment={"EFFECTS": effects.table_name, **variables},
             fifo=FifoOptions(on_poison="block"),
-            store=store,
+            store=None if name in elsewhere else store,
             inbox=imported(name),
         )
         added.grant_handler_table(effects, ["put"])
@@ -66,6 +69,9 @@ class Warehouse:
         rejects_shipments: Whether the second handler fails.
     """
 
+    elsewhere = ()
+    """The consumers that a restore of the PostgreSQL server leaves alone."""
+
     def __init__(self, account, database_url, monkeypatch, cleanup):
         """Deploy it. ``cleanup`` is an ``ExitStack`` for the restored server."""
         self.account = account
@@ -84,9 +90,8 @@ class Warehouse:
         """As on AWS, mappings and rules stay disabled, except for the new mapping of another stream."""
         account = self.account
         stopped = [name for name, function in account.functions.items() if not function.enabled]
-        account.deploy(
-            build, database_url=self.database_url, in_postgres=bool(self.database_url), stream_arn=stream_arn
-        )
+        options = {"in_postgres": bool(self.database_url), "stream_arn": stream_arn, "elsewhere": self.elsewhere}
+        account.deploy(build, database_url=self.database_url, **options)
         for name in stopped:
             account.functions[name].enabled = account.functions[name].entry_point == "outbox_relay"
 

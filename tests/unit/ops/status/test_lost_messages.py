@@ -90,4 +90,5 @@ def test_published_events_and_dropped_files_each_get_their_own_advice():
     dropped = replace(dropped, message_id=FILE_ID_PREFIX + "0" * 32)
     findings = seen(dropped, published, metrics={("documents", "ApproximateNumberOfMessagesVisible"): EMPTY}).findings
     (what,) = [one.what for one in findings if "left in the queue" in one.what]
-    assert "its own call, with the same ID and content. For a dropped file, upload the file again" in what
+    assert "its own call, with the same ID and content" in what
+    assert ". For a dropped file, upload the file again" in what
