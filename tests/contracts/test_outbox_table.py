@@ -16,8 +16,16 @@ from claim_check import tables
 from claim_check.aws.dynamodb import from_dynamodb
 from claim_check.aws.outbox_table import DynamoDbOutbox
 from claim_check.aws.session import Clients
-from claim_check.dynamodb.transaction import Transaction
-from claim_check.errors import AlreadyStaged, CommitFailed, Conflict, OutboxFull, ReadRefused, Unavailable
+from claim_check.dynamodb.transaction import Condition, Table, Transaction
+from claim_check.errors import (
+    AlreadyStaged,
+    CommitFailed,
+    Conflict,
+    OutboxFull,
+    PermanentError,
+    ReadRefused,
+    Unavailable,
+)
 from claim_check.limits import OUTBOX_GROUP_MAX_PENDING
 from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.items import Group, OutboxItems, outbox_group, outbox_item
@@ -140,6 +148,20 @@ def test_staging_an_existing_row_fails_and_commits_nothing(case: Case) -> None:
         case.stage(other, replace(row, fingerprint="0" * 64))
     assert case.row(row.key) == row
     assert case.row(other.key) is None  # nothing of them is committed
+
+
+def test_a_failed_condition_on_the_applications_own_item_raises_its_error(real: Case) -> None:
+    orders = Table(real.table.name, partition_key="pk")
+    is_new = Condition(expression="attribute_not_exists(pk)")
+
+    def place_order() -> None:
+        with real.table.transaction(real.runtime) as tx:
+            tx.put(orders, {"pk": "order-1"}, condition=is_new, if_condition_fails=PermanentError("exists"))
+            real.table.stage(row_of(), tx)
+
+    place_order()
+    with pytest.raises(PermanentError, match="exists"):
+        place_order()
 
 
 def test_a_commit_repeated_with_the_same_token_succeeds(items: Case) -> None:

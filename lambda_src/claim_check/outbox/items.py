@@ -212,7 +212,7 @@ class OutboxItems(ABC):
 
     def _explain(self, refused: TableWrite) -> None:
         """Raise `AlreadyStaged` or `Conflict` if DynamoDB rejected a write because its outbox row already exists."""
-        if refused.item is not None and refused.table == self.name:
+        if refused.item is not None and refused.table == self.name and tables.is_outbox_row(refused.item):
             key = str(refused.item[PARTITION_KEY])
             if (row := self.rows([key]).get(key)) is not None:
                 raise staged_before(row, str(refused.item["fingerprint"]))
