@@ -8,7 +8,7 @@ from datetime import timedelta
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
-from claim_check.consume.inbox.rows import can_be_rerun, is_paused, is_waiting
+from claim_check.consume.inbox.rows import can_be_rerun, is_paused
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -224,9 +224,9 @@ class QueueFacts:
 def _queued_since(row: InboxRow) -> float:
     """Estimate when a row's message was sent. A row doesn't record when it was redriven, so its last change is used.
 
-    One that has failed again keeps its whole age, or else its retries would make it look new forever.
+    One that has failed again, or is waiting, keeps its whole age, or else its retries would make it look new forever.
     """
-    has_failed = row.state == "FAILED" and not is_paused(row) and not is_waiting(row)
+    has_failed = row.state == "FAILED" and not is_paused(row)
     return row.updated_at if can_be_rerun(row) or (row.redriven and not has_failed) else row.first_seen_at
 
 

@@ -502,7 +502,6 @@ def test_stalled_queue_warning_mentions_skipped_messages_if_the_inbox_scan_was_c
         ("IN_PROGRESS", "HandlerFailed", 1, "healthy"),
         ("IN_PROGRESS", "HandlerCrashed", 1, "healthy"),
         ("FAILED", "Paused", 0, "healthy"),
-        ("FAILED", "Waiting", 0, "healthy"),
         ("FAILED", "Rerun", 0, "healthy"),
         ("IN_PROGRESS", "HandlerCrashed", 2, "unhealthy"),
         ("FAILED", "Unavailable", 0, "unhealthy"),
@@ -511,6 +510,12 @@ def test_stalled_queue_warning_mentions_skipped_messages_if_the_inbox_scan_was_c
 def test_an_old_event_that_was_redriven_is_healthy_until_it_fails_again(state, code, attempts, expected):
     redriven = row(state, "a", redriven=1, last_code=code, attempts=attempts, first_seen_at=START - 86_400)
     assert seen(redriven, queues={QUEUE: IN_FLIGHT}).state == expected
+
+
+def test_a_redriven_message_that_keeps_waiting_keeps_its_age():
+    waiting = row("FAILED", "a", redriven=1, last_code="Waiting", attempts=0, first_seen_at=START - 8 * 3600)
+    component = seen(waiting, queues={QUEUE: IN_FLIGHT})
+    assert (component.state, round(component.oldest_seconds / 3600)) == ("unhealthy", 8)
 
 
 def test_queue_whose_name_ends_in_a_date_is_not_a_removed_pipelines() -> None:
