@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox.rows import last_reason
 from claim_check.errors import ErrorCode
-from claim_check_ops.events.dead_letters import redacted
+from claim_check_ops.events.dead_letters import QUOTED, redacted
 from claim_check_ops.shell.error_texts import common_text
 from claim_check_ops.status.model import Cause
 
@@ -24,7 +24,7 @@ MAX_CAUSES: Final = 3
 _RAISED: Final = re.compile(r"(?:[^:]+: )?(?:[\w<>]+\.)+(?P<type>\w+)(?P<place> at .+?:\d+(?:, .+)?)")
 """Matches the stored text of a handler's exception: an optional item range, the qualified type, and the location."""
 
-_PARTICULARS: Final = re.compile(r"^message .*?: |'[^']*'|\"[^\"]*\"|(?<!\S)[\d.,]+(?!\w)|\b[\da-f-]{16,}\b")
+_PARTICULARS: Final = re.compile(rf"^message .*?: |{QUOTED}|(?<!\S)[\d.,]+(?!\w)|\b[\da-f-]{{16,}}\b")
 """Matches the parts of an error that vary by message, such as IDs, numbers, and quoted values, but not table names."""
 
 

@@ -1,6 +1,7 @@
 """The preview of ``dlq delete`` tells causes apart, and an interrupted change says what is left."""
 
 import re
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
@@ -34,6 +35,20 @@ def test_a_listed_cause_deletes_only_its_messages(command):
     assert [cause[1:] for cause in causes] == [("2", "RuntimeError"), ("1", "KeyError")]
     command.run("delete", "--reason", "HandlerFailed", "--cause", causes[1][0], "--go")
     assert command.world.dead_ids() == others
+
+
+@pytest.mark.parametrize(
+    "texts, causes",
+    [
+        (["can't find the customer, so it isn't billed", "can't parse the total, so it isn't billed"], 2),
+        (["can't find 'Ann Lee', so it isn't billed", "can't find 'Bo', so it isn't billed"], 1),
+        (["no column b'net total'", "no column b'tax'"], 1),
+    ],
+)
+def test_an_apostrophe_does_not_hide_what_tells_causes_apart(command, texts, causes):
+    message = command.world.dlq().sample().messages[0]
+    failed = [replace(message, dead_lettered=None, row=replace(message.row, last_message=text)) for text in texts]
+    assert ([one.error for one in failed], len({one.cause for one in failed})) == (texts, causes)
 
 
 def test_causes_are_not_listed_if_each_reason_has_one(command):
