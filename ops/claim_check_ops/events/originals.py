@@ -35,7 +35,7 @@ def address_of(settings: ConsumerSettings, bucket: str | None, key: str | None) 
 
     Return None if this library generated the key, because a generated key means nothing to the reader.
     """
-    if key is None or (key.startswith(PAYLOAD_PREFIX) and location_with(settings, bucket, key) is None):
+    if key is None or (bucket == settings.bucket and key.startswith(PAYLOAD_PREFIX)):
         return None
     return f"s3://{bucket}/{key}"
 

@@ -1,6 +1,7 @@
 """What ``claim-check find`` lists for an event with more than one message."""
 
 import copy
+from dataclasses import replace
 
 import pytest
 
@@ -10,6 +11,8 @@ from claim_check_ops.find.command import _summary
 from claim_check_ops.find.consumers import ConsumerSearch
 from claim_check_ops.find.reading import Reading
 from claim_check_ops.find.results import SearchResult
+from tests.support.foreign_world import FOREIGN_BUCKET
+from tests.support.harness import BUCKET
 from tests.support.replacements import CORRECTED, ReplacementWorld, csv_file
 
 OBSOLETE = "an obsolete copy is in the DLQ"
@@ -117,3 +120,13 @@ def test_message_is_not_reported_as_gone_if_only_its_row_matches(world):
     world.fail()
     (event,) = events(world, ids=list(world.table.rows))
     assert (event.state, event.note) == ("DEAD_LETTERED", None)
+
+
+@pytest.mark.parametrize("bucket, files", [(FOREIGN_BUCKET, [f"s3://{FOREIGN_BUCKET}/payloads/a.txt"]), (BUCKET, [])])
+def test_a_senders_file_is_found_by_name_in_a_folder_named_payloads(world, bucket, files):
+    world.handler = lambda *_: None
+    world.send()
+    world.work()
+    (row,) = world.table.rows.values()
+    world.table.rows[row.key] = replace(row, payload_bucket=bucket, payload_key="payloads/a.txt")
+    assert [event.file for event in events(world, ids=["a.txt"])] == files
