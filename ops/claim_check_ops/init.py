@@ -19,9 +19,9 @@ def init(
 
     The project installs this version of claim-check-sqs from a wheel in its `vendor` folder.
     """
-    if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
-        raise typer.BadParameter(f"{folder} is not an empty folder", param_hint="FOLDER")
     try:
+        if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
+            raise typer.BadParameter(f"{folder} is not an empty folder", param_hint="FOLDER")
         _create(folder)
     except OSError as error:
         reason = f"{folder} cannot be created ({error.strerror or error})"
