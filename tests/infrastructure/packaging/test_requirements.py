@@ -94,6 +94,38 @@ def test_raising_a_version_in_an_included_requirements_file_upgrades_no_other_pa
     assert installed(project / "requirements.txt") == {"imaging": "2.0", "codec": "1.0", **OURS}
 
 
+@pytest.mark.parametrize("kind", ["requirements.txt", "pyproject.toml", "uv.lock", "with hashes"])
+def test_obsolete_copies_of_standard_modules_are_left_out_but_their_metadata_stays(tmp_path, wheelhouse, kind) -> None:
+    modules = {
+        "dataclasses": "dataclasses.py",
+        "enum34": "enum/__init__.py",
+        "legacy_cgi": "cgi.py",  # Python 3.13 removed it
+        "private": "pathlib.py",
+    }
+    lines = [make_wheel(wheelhouse, name, programs={module: ""}) for name, module in modules.items()]
+    if kind == "with hashes":
+        file = project_with(tmp_path / "project", "requirements.txt", *lines)
+    else:
+        make_wheel(wheelhouse, "reports", requires=list(modules))
+        file = project_with(tmp_path / "project", kind, "reports")
+    asset = bundle(requirements_lock=file).path
+    assert [module for module in modules.values() if (asset / module).exists()] == ["cgi.py", "pathlib.py"]
+    assert {"dataclasses", "enum34"} <= versions_in(asset).keys()
+
+
+def test_a_package_without_a_wheel_holds_back_its_dependent_until_its_wheel_is_listed(tmp_path, wheelhouse) -> None:
+    make_wheel(wheelhouse, "spelling")
+    make_wheel(wheelhouse, "spelling", version="2.0", requires=["options"])
+    make_wheel(wheelhouse, "options", "cp314-cp314-win_amd64")
+    project = tmp_path / "project"
+    assert installed(project_with(project, "requirements.txt", "spelling"))["spelling"] == "1.0"
+    with pytest.raises(BundlingError, match="build one with pip wheel"):
+        installed(project_with(project, "requirements.txt", "spelling==2.0"))
+    make_wheel(project, "options")
+    file = project_with(project, "requirements.txt", "spelling==2.0", "./options-1.0-py3-none-any.whl")
+    assert installed(file)["spelling"] == "2.0"
+
+
 def test_a_hash_locked_file_is_installed_as_it_is_even_through_an_include(tmp_path, wheelhouse) -> None:
     files = {"requirements.txt": "-r base.txt", "base.txt": make_wheel(wheelhouse, "constructs", requires=["codec"])}
     file = write_files(tmp_path / "project", files) / "requirements.txt"
