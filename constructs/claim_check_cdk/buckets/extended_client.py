@@ -264,10 +264,12 @@ class ExtendedClientBucket(RetainedForQueues):
     def grant_read(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant permission to read payloads, and to tell a missing payload from denied access.
 
-        If your app creates the bucket with versioning, the grant covers object versions too. If claims name versions in
-        an imported bucket, list that bucket itself in ``foreign.buckets``. Extended Clients never name a version.
+        If your app creates the bucket with versioning or Object Lock, the grant covers object versions too. If claims
+        name versions in an imported bucket, list that bucket itself in ``foreign.buckets``. Extended Clients never name
+        a version.
         """
-        has_versions = getattr(self.bucket.node.default_child, "versioning_configuration", None) is not None
+        cfn = self.bucket.node.default_child
+        has_versions = isinstance(cfn, s3.CfnBucket) and (cfn.versioning_configuration or cfn.object_lock_enabled)
         actions = ["s3:GetObject", "s3:GetObjectVersion"] if has_versions else ["s3:GetObject"]
         return self._grant(grantee, actions, ["kms:Decrypt"], listing=True)
 

@@ -230,9 +230,10 @@ def test_the_producer_environment_includes_the_wire_format() -> None:
 
 
 @pytest.mark.parametrize("versioned", [True, False])
-def test_a_reader_of_a_versioned_bucket_can_read_the_version_that_a_claim_names(versioned: bool) -> None:
+@pytest.mark.parametrize("option", ["versioned", "object_lock_enabled"])
+def test_a_reader_of_a_versioned_bucket_can_read_the_version_that_a_claim_names(option: str, versioned: bool) -> None:
     stack = make_stack()
-    bucket = s3.Bucket(stack, "Own", versioned=versioned)
+    bucket = s3.Bucket(stack, "Own", **{option: versioned})
     theirs = ExtendedClientBucket(stack, "Theirs", bucket=bucket, expiration=cdk.Duration.days(60))
     theirs.grant_read(iam.Role(stack, "Reader", assumed_by=iam.AccountRootPrincipal()))
     assert ("s3:GetObjectVersion" in str(resources(Template.from_stack(stack), "AWS::IAM::Policy"))) == versioned
