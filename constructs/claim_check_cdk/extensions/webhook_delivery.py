@@ -31,7 +31,7 @@ from claim_check.wire_format import Compression
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import HOUR, format_seconds
-from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.registry import Registry, is_same_resource
 from claim_check_cdk.base.tokens import known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported, warn_at_synth
 from claim_check_cdk.buckets.extended_client import ForeignMessages
@@ -265,7 +265,7 @@ class WebhookDelivery(Construct):
         buckets = [bucket for receiver in receivers for bucket in receiver.buckets]
         buckets += [route.bucket for route in self.pipeline.node.children if isinstance(route, BucketEvents)]
         for bucket in buckets:
-            if bucket is not self.pipeline.bucket.bucket:
+            if not is_same_resource(bucket, self.pipeline.bucket.bucket):
                 yield (
                     f"Events whose payloads are in '{bucket.node.path}' are dead-lettered, because a webhook can link "
                     "only to a payload in its pipeline's own bucket. Fix: receive those events in another pipeline, "

@@ -6,6 +6,7 @@ another app, sets up without `ClaimCheckPipeline.subscribe`.
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final
 
 from aws_cdk import Annotations
@@ -19,6 +20,8 @@ from claim_check_cdk.rules.resource_policies import principals_of, statements_on
 from claim_check_cdk.rules.template import Templates, UnknownValueError
 
 _TOPIC: Final = "AWS::SNS::Topic"
+_REGIONAL_SNS: Final = re.compile(r"sns\..+\.amazonaws\.com")
+"""The service principal of SNS in an opt-in Region."""
 
 
 def warn_unless_subscribed(publisher: IConstruct, topic: Topic, queue: sqs.IQueue) -> None:
@@ -53,7 +56,8 @@ def _may_deliver(templates: Templates, topic: Topic, queue: sqs.IQueue) -> bool:
 def _may_admit(templates: Templates, statement: dict[str, Any], topic: Topic) -> bool:
     if statement.get("Effect") == "Deny":
         return False
-    senders = {*principals_of(statement, "Service"), *principals_of(statement, "AWS")}
+    services = [_REGIONAL_SNS.sub(SNS_SERVICE, service) for service in principals_of(statement, "Service")]
+    senders = {*services, *principals_of(statement, "AWS")}
     if not hasattr(topic, "topic_arn"):  # A bus can forward its events through any other bus or topic.
         return not senders.isdisjoint({EVENTS_SERVICE, SNS_SERVICE, "*"})
     match statement:

@@ -18,7 +18,7 @@ from claim_check_cdk.base.acknowledgements import default_policy
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.base.tokens import known
-from claim_check_cdk.base.validation import Mistakes, describe, warn_at_synth
+from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.policies.service_access import refuse_foreign, with_key
 from claim_check_cdk.rules.vpc_endpoints import check_endpoints
 from claim_check_cdk.stores import rds_servers
@@ -169,7 +169,7 @@ class PostgresStore:
         """
         if self._is_replaced or self.vpc is None:
             return
-        groups = self._security_groups(scope, service)
+        groups = self._security_groups(scope)
         for number, (group, source) in enumerate(product(groups, service.connections.security_groups), start=1):
             own = ec2.SecurityGroup.from_security_group_id(scope, f"Database{number}", group.security_group_id)
             own.add_ingress_rule(source, ec2.Port.tcp(self._port), "Inbox or outbox")
@@ -349,37 +349,28 @@ class PostgresStore:
 
     def _accept(self, function: Any) -> None:
         """Allow a function's connections in the database's security groups."""
-        for group in self._security_groups(function, function):
+        for group in self._security_groups(function):
             for source in function.connections.security_groups:
                 # remote_rule puts the rule in the function's stack, which already references the database's stack.
                 group.add_ingress_rule(source, ec2.Port.tcp(self._port), "Inbox or outbox", remote_rule=True)
 
-    def _security_groups(self, user: Construct, client: ec2.IConnectable) -> list[ec2.ISecurityGroup]:
-        """Return the database's security groups. If they're unknown, warn ``user`` that ``client`` may lack access."""
-        warning_id = "claim-check:database-network"
-        warning = (
-            "This app doesn't know the database's security group. Make sure that it accepts connections from "
-            "this function or service on the PostgreSQL port."
-        )
+    def _security_groups(self, user: Construct) -> list[ec2.ISecurityGroup]:
+        """Return the database's security groups. If it can't name any, warn ``user`` that it may lack access."""
         connections = getattr(self._database, "connections", None)
-        if connections is None:
-            Annotations.of(user).add_warning_v2(warning_id, warning)
-            return []
-        if not connections.security_groups:
-            warn_at_synth(user, warning_id, lambda: [] if self._may_have_access(client) else [warning])
-        return list(connections.security_groups)
-
-    def _may_have_access(self, client: Any) -> bool:
-        """Return whether the app gives a function or service a security group, or has a rule that may let it in."""
-        groups = client.connections.security_groups
-        if any(group.node.scope is not client for group in groups):
-            return True
-        group_ids = {group.security_group_id for group in groups}
-        return any(
-            rule.source_security_group_id in group_ids if rule.source_security_group_id else rule.to_port == self._port
-            for rule in client.node.root.node.find_all()
-            if isinstance(rule, ec2.CfnSecurityGroupIngress)
-        )
+        if connections is not None:
+            return list(connections.security_groups)
+        if rds_servers.is_dsql(self._database):
+            warning = (
+                "Aurora DSQL runs outside your VPC. Make sure that this function or service can reach it, through a "
+                "NAT gateway or a VPC endpoint."
+            )
+        else:
+            warning = (
+                "This app doesn't know the database's security group. Make sure that it accepts connections from "
+                "this function or service on the PostgreSQL port."
+            )
+        Annotations.of(user).add_warning_v2("claim-check:database-network", warning)
+        return []
 
 
 def _function_of(grantee: iam.IGrantable) -> Any:

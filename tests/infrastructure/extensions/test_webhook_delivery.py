@@ -129,3 +129,11 @@ def test_another_stacks_key_names_a_precreated_role():
     keys = make_stack("Keys", app=stack.node.root)
     WebhookDelivery(stack, "Webhooks", alarms=False, encryption_key=kms.Key(keys, "Key"))
     assert ":role/delivers" in json.dumps(only(Template.from_stack(keys), "AWS::KMS::Key"))
+
+
+def test_an_import_of_the_pipelines_own_bucket_gets_no_warning():
+    stack = unbundled_stack()
+    own = s3.Bucket(stack, "Own", bucket_name="payloads")
+    foreign = ForeignMessages(tenant_id="acme", buckets=[s3.Bucket.from_bucket_name(stack, "Imported", "payloads")])
+    WebhookDelivery(stack, "Webhooks", alarms=False, bucket=own, foreign=foreign)
+    assert warnings_of(stack, "webhook-bucket") == []
