@@ -43,6 +43,8 @@ _LOOKS_LIKE_LIST: Final = {
 class KeyFilter:
     """Selects object keys by prefix and suffix. Write both as they appear in the key, without URL encoding.
 
+    Through EventBridge, the two can't overlap in a key: ``in/`` with ``/manifest.json`` misses ``in/manifest.json``.
+
     Attributes:
         prefix: Match only keys that begin with this string.
         suffix: Match only keys that end with this string.
@@ -167,7 +169,16 @@ def check_literal(mistakes: Mistakes, argument: str, text: str) -> None:
 
 
 def warn_of_lists(scope: Construct, keys: KeyFilter, *, one_for_each: str) -> None:
-    """Warn if a prefix or suffix looks like several. ``one_for_each`` names what the user needs for each of them."""
+    """Warn if a prefix is a URL, or if a prefix or suffix looks like several.
+
+    ``one_for_each`` names what the user needs for each of several.
+    """
+    if keys.prefix.startswith("s3://"):
+        Annotations.of(scope).add_warning_v2(
+            "claim-check:key-filter",
+            f"prefix = {keys.prefix!r} is a URL, but only a key that starts with this whole string matches. Fix: leave "
+            "out s3://BUCKET/, or acknowledge this warning if your keys are named like that.",
+        )
     for argument, pattern in _LOOKS_LIKE_LIST.items():
         text = getattr(keys, argument)
         if pattern.search(text):

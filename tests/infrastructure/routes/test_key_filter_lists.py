@@ -68,6 +68,14 @@ def test_a_suffix_that_looks_like_a_list_gets_a_warning_whose_fix_works(watch, a
     assert not warnings_of(fixed, "key-filter")
 
 
+@pytest.mark.parametrize("watch", [ingest, load_from])
+@pytest.mark.parametrize("prefix, count", [("s3://drops/acme/", 1), ("acme/", 0), ("s3/acme/", 0)])
+def test_a_prefix_that_is_a_url_gets_a_warning(watch, prefix, count):
+    stack = unbundled_stack()
+    watch(stack, {"prefix": prefix})
+    assert [repr(prefix) in warning for warning in warnings_of(stack, "key-filter")] == [True] * count
+
+
 def test_the_usual_ways_to_write_a_list_are_recognized():
     printed = [str([".csv", ".tsv"]), str((".csv",)), str({".csv"}), '[".csv"]']
     joined = [".csv,.tsv", ".csv, .tsv", ".csv;.tsv", ".csv|.tsv", ".csv .tsv", "csv,tsv", "_a.csv,_b.csv.gz"]
