@@ -1,11 +1,12 @@
 """An error about memory or storage names only the settings that can cure it."""
 
 import pytest
-from aws_cdk import Size
+from aws_cdk import CfnParameter, Duration, Size
+from aws_cdk.assertions import Template
 
 from claim_check_cdk import InvalidSettingsError
 from tests.support.fargate import add_worker, make_service
-from tests.support.templates import imported_vpc, new_stack, pipeline, warnings_of, without_function
+from tests.support.templates import imported_vpc, new_stack, only, pipeline, warnings_of, without_function
 
 SMALLER = {
     "concurrent_records": 1,
@@ -60,3 +61,11 @@ def test_a_worker_whose_share_of_the_storage_is_too_small_is_told_to_raise_that_
     assert "Fix: raise the pipeline's ephemeral_storage to max_payload" in warning
 
     assert warnings_of(worker(max_payload=largest, ephemeral_storage=largest), "worker-storage") == []
+
+
+def test_concurrent_records_can_exceed_ten_if_the_batch_size_is_a_parameter():
+    stack = new_stack()
+    batch_size = CfnParameter(stack, "BatchSize", type="Number").value_as_number
+    pipeline(stack, batch_size=batch_size, max_batching_window=Duration.seconds(5), concurrent_records=20)
+    variables = only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]
+    assert variables["CLAIM_CHECK_CONCURRENCY"] == "20"
