@@ -8,7 +8,7 @@ from aws_cdk import aws_kms as kms
 from aws_cdk.assertions import Template
 from aws_cdk.aws_cloudwatch_actions import SnsAction
 
-from claim_check_cdk import AlarmTopic
+from claim_check_cdk import AlarmTopic, InvalidSettingsError
 from tests.support.templates import findings, make_stack, only, resources, statements
 
 ACCOUNT = {"StringEquals": {"aws:SourceAccount": {"Ref": "AWS::AccountId"}}}
@@ -53,6 +53,13 @@ def test_emails_accepts_a_single_string() -> None:
     stack = make_stack()
     AlarmTopic(stack, "Alarms", emails="oncall@example.com")
     assert only(Template.from_stack(stack), "AWS::SNS::Subscription")["Endpoint"] == "oncall@example.com"
+
+
+@pytest.mark.parametrize("emails", ["", ["oncall@example.com", ""]])
+def test_an_empty_email_address_is_rejected(emails) -> None:
+    with pytest.raises(InvalidSettingsError) as raised:
+        AlarmTopic(make_stack(), "Alarms", emails=emails)
+    assert [mistake.argument for mistake in raised.value.mistakes] == ["emails"]
 
 
 OWN_ARN = "arn:aws:sns:eu-west-1:111122223333:pager"
