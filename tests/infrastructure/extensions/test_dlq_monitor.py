@@ -271,7 +271,7 @@ def test_an_imported_archive_bucket_gets_a_warning_about_its_lifecycle_rules() -
     stack = make_stack()
     Parts(stack, archive=ArchiveOptions(bucket=s3.Bucket.from_bucket_name(stack, "Theirs", "their-letters")))
     Annotations.from_stack(stack).has_warning(
-        "*", Match.string_like_regexp(".*must expire messages/ and letters/ after 30 d.*")
+        "*", Match.string_like_regexp(".*must expire messages/ and letters/ after 30 d.* messages/NAME/.*")
     )
 
 

@@ -26,6 +26,8 @@ from tests.support.templates import (
     resources,
     rules_of,
     statements,
+    warnings_of,
+    without_function,
 )
 
 
@@ -325,10 +327,35 @@ def test_invalid_settings_are_rejected(settings: dict[str, Any], argument: str, 
     assert mistake.fix
 
 
+def test_a_pipeline_names_the_function_timeout_that_its_queue_needs() -> None:
+    stack = new_stack()
+    with pytest.raises(InvalidSettingsError, match=r"function_timeout=Duration\.seconds\(180\)"):
+        without_function(stack, "Refused", queue=MessageQueue(stack, "Default"))
+    advised = MessageQueue(stack, "Advised", function_timeout=cdk.Duration.seconds(180))
+    assert without_function(stack, queue=advised).queue is advised
+
+
 @pytest.mark.parametrize("minutes, hours", [(30, 3), (90, 9), (180, 12)])
 def test_the_visibility_timeout_grows_with_the_function_timeout_up_to_12_hours(minutes: int, hours: int) -> None:
     queue = MessageQueue(make_stack(), "Queue", function_timeout=cdk.Duration.minutes(minutes))
     assert queue.visibility_timeout.to_hours() == hours
+
+
+def test_a_blocking_queue_with_dlq_settings_is_first_advised_to_keep_its_order() -> None:
+    with pytest.raises(InvalidSettingsError) as raised:
+        MessageQueue(
+            new_stack(), "Queue", fifo=FifoOptions(on_poison="block"), dead_letter_retention=cdk.Duration.days(7)
+        )
+    (mistake,) = raised.value.mistakes
+    assert mistake.fix.index("dead_letter_retention") < mistake.fix.index("on_poison")
+
+
+@pytest.mark.parametrize("on_poison", ["block", "dead-letter"])
+def test_an_imported_queue_must_have_no_redrive_policy_only_if_it_blocks(on_poison) -> None:
+    stack = new_stack()
+    MessageQueue(stack, "Queue", queue=imported_queue(stack, fifo=True), fifo=FifoOptions(on_poison=on_poison))
+    (warning,) = warnings_of(stack, "imported-queue")
+    assert ("no redrive policy" in warning) == (on_poison == "block")
 
 
 def test_a_dlq_of_the_wrong_queue_type_is_rejected() -> None:
