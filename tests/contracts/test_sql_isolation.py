@@ -1,9 +1,10 @@
 """Handlers under ``REPEATABLE READ`` and ``SERIALIZABLE``, and locks that other sessions hold."""
 
-from contextlib import closing
+from contextlib import closing, nullcontext
 
 import psycopg
 import pytest
+import sqlalchemy
 
 from claim_check import Event
 from claim_check.consume.inbox import Lease
@@ -154,3 +155,38 @@ def test_a_locked_expired_row_does_not_hold_up_a_message(database, url):
         other.execute("SELECT FROM claim_check.inbox WHERE key = %s FOR UPDATE", [locked])
         assert world.deliver(world.consumer(lambda *_: None, table=PostgresInbox(impatient))) == []
     assert list(PostgresInbox(database).rows([locked, unlocked])) == [locked]
+
+
+@pytest.mark.parametrize("use", ["none", "before the load", "in apply", "in SQL"])
+def test_a_level_that_is_set_before_a_load_is_warned_only_if_nothing_uses_it(url, use):
+    levels = []
+
+    def save(_batch, tx):
+        if use == "in apply":
+            tx.connection.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+        if use == "in SQL":
+            tx.connection.execute("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+        levels.extend(tx.connection.execute("SHOW transaction_isolation").fetchone())
+
+    def handle(_message, tx):
+        tx.connection.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+        if use == "before the load":
+            tx.connection.execute("SELECT 1")
+        tx.load([1], save)
+
+    with pytest.warns(RuntimeWarning, match="ran at READ COMMITTED") if use == "none" else nullcontext():
+        assert run(handle, database=url, interruptions=0).dead_lettered is None
+    assert levels == ["serializable" if use.startswith("in ") else "read committed"]
+
+
+@pytest.mark.parametrize("options", [{}, {"isolation_level": "SERIALIZABLE"}])
+def test_a_level_that_a_session_ignores_is_warned_until_its_engine_has_it(database, url, options):
+    def handle(_message, tx):
+        tx.connection.isolation_level = psycopg.IsolationLevel.SERIALIZABLE
+        with sqlalchemy.create_engine("postgresql+psycopg://", creator=tx.join, **options).begin() as connection:
+            connection.exec_driver_sql("INSERT INTO written VALUES (1)")
+        list(tx.connection.cursor().stream("SELECT 1"))
+
+    with nullcontext() if options else pytest.warns(RuntimeWarning, match="ran at READ COMMITTED"):
+        assert run(handle, database=url).dead_lettered is None
+    assert written(database) == [1]
