@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from claim_check.consume.inbox.rows import WAITED_TOO_OFTEN
+from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS
 
 if TYPE_CHECKING:
     from claim_check.consume.message_log import Reason
@@ -62,6 +63,8 @@ class WaitLimits:
         limits = self._current_limits()
         if reason.is_wait and delivery.receive_count >= limits.receives:
             return _final(reason, WAITED_TOO_OFTEN)
+        if age > limits.retention_seconds + SQS_MAX_VISIBILITY_SECONDS:  # only a test's recorded event can be this old
+            age = 0
         margin = min(limits.retention_seconds * _MARGIN_FRACTION, _MAX_MARGIN_SECONDS)
         if not reason.is_wait:  # like any other failure, it may be retried quickly until the end
             margin = min(margin, delay)

@@ -92,6 +92,33 @@ def test_only_a_delay_that_would_outlast_the_retention_ends_as_a_dead_letter(con
     assert "confidential" not in str(world.telemetry.lines)
 
 
+def test_a_process_that_is_killed_while_it_asks_sqs_for_the_limits_has_still_only_waited():
+    world = Fakes()
+    sent = world.send()
+    with pytest.raises(Crash):
+        world.deliver(world.consumer(raising(wait(7200)), max_attempts=1, read_limits=Mock(side_effect=Crash)))
+    world.settle(lambda: world.consumer(documents, max_attempts=1))
+    assert (world.effects(sent), world.dead_lettered()) == (1, [])
+
+
+@pytest.mark.parametrize("error, code", [(wait(7200), "Waiting"), (RetryLater("", seconds=7200), "HandlerFailed")])
+def test_a_delay_that_ends_as_a_dead_letter_is_counted_once(consume, error, code):
+    world = Fakes()
+    sent = world.send()
+    consume(world, raising(error), read_limits=lambda: QueueLimits(retention_seconds=3600))
+    assert (world.row(sent).state, world.telemetry.counts[code]) == ("DEAD_LETTERED", 1)
+
+
+@pytest.mark.parametrize("days, effects", [(4.1, 0), (5, 1)])
+def test_an_age_that_only_a_recorded_event_can_have_does_not_end_a_delay(days, effects):
+    world = Fakes()
+    sent = world.send()
+    world.clock.advance(days * 86_400)
+    handler = raising(RetryLater("", seconds=5))
+    world.settle(lambda: world.consumer(handler, read_limits=lambda: QueueLimits(retention_seconds=4 * 86_400)))
+    assert (world.effects(sent), len(world.dead_lettered())) == (effects, 1 - effects)
+
+
 def test_a_redrive_uses_a_retention_that_was_just_raised():
     world = Fakes()
     sent = world.send()
