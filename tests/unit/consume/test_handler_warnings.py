@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from claim_check import Router, Table
 from claim_check.testing import run
 
 _module_total = 0
@@ -75,3 +76,35 @@ def test_a_task_canceled_by_the_handler_causes_no_warning():
         asyncio.create_task(asyncio.Event().wait()).cancel()
 
     assert run(handle).error is None
+
+
+def report_failure(message, tx):
+    tx.put(Table("failures", partition_key="id"), {"id": "a"})
+    return {"batchItemFailures": [{"itemIdentifier": message.message_id}]}
+
+
+async def report_failure_later(message, tx):
+    return report_failure(message, tx)
+
+
+reporting_router = Router()
+reporting_router.on("Event")(report_failure)
+
+
+@pytest.mark.parametrize("handler", [report_failure, report_failure_later, reporting_router])
+def test_returning_batch_item_failures_warns_and_still_commits(handler):
+    with pytest.warns(RuntimeWarning, match="batchItemFailures") as warnings:
+        result = run(handler)
+    assert (result.attempts, result.rows("failures"), len(warnings)) == (1, [{"id": "a"}], 1)
+
+
+@pytest.mark.parametrize(
+    "handler",
+    [
+        lambda *_: {"batchItemFailures": []},
+        lambda *_: {"statusCode": 500},
+        lambda message, tx: len(reporting_router(message, tx)["batchItemFailures"]),
+    ],
+)
+def test_other_results_cause_no_warning(handler):
+    assert run(handler).error is None
