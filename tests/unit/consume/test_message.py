@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import shutil
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -18,6 +19,7 @@ from claim_check.errors import (
     ChecksumMismatch,
     ErrorCode,
     InfrastructureUnavailable,
+    PublishError,
 )
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.payload_kinds import Claim, Inline
@@ -372,3 +374,26 @@ def test_derive_stores_only_one_object_even_if_the_handler_is_retried(world: Fak
         claims[0].key: b"its text",
     }
     assert claims[0].key.rpartition("/")[0] == payload.key.rpartition("/")[0], "where reconciliation finds its event"
+
+
+@pytest.mark.parametrize("in_a_load", [False, True])
+@pytest.mark.parametrize(
+    "contents, warnings", [([b"a", b"b", b"c"], 1), ([b"a", b"a"], 0)], ids=["skipped", "repeated"]
+)
+def test_a_caught_error_from_derive_is_logged_unless_a_repeat_stored_the_content(world, contents, warnings, in_a_load):
+    def derive_each(message, batch):
+        for content in batch:
+            with suppress(PublishError):
+                message.derive(content)
+
+    def handler(message, tx):
+        world.objects.faults.fail("put_if_absent", PublishError("denied"))
+        if in_a_load:
+            tx.load([contents], lambda batch, _: derive_each(message, *batch))
+        else:
+            derive_each(message, contents)
+
+    sent = world.send()
+    world.settle(lambda: world.consumer(handler))
+    assert world.row(sent).state == "COMPLETED"
+    assert ["message.derive()" in line for line in world.telemetry.events("warning")] == [True] * warnings
