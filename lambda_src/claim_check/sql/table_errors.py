@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from psycopg import errors
 
 from claim_check.consume.commit_checks import MAY_LACK_ROWS
+from claim_check.sql.database import RAISE
 from claim_check.sql.statements import changes_rows
 
 if TYPE_CHECKING:
@@ -22,14 +23,11 @@ _OF_TABLE: Final = (
     errors.InsufficientResources,
     errors.InvalidColumnReference,  # no unique index matches ON CONFLICT
     errors.InvalidSchemaName,
-    errors.IoError,
     errors.SequenceGeneratorLimitExceeded,
     errors.UndefinedColumn,
     errors.UndefinedFunction,
     errors.UndefinedTable,
 )
-_RAISE: Final = "exec_stmt_raise"
-"""The server's function for PL/pgSQL's ``RAISE``, with which a trigger can give a bad row any SQLSTATE."""
 
 _MAY_LACK_GOOD_ROWS: Final = (
     f"{{}} was caught, so {MAY_LACK_ROWS}. Fix: check the table's columns, partitions, sequences, and "
@@ -52,7 +50,7 @@ class TableErrors:
     def note(self, error: errors.Error, text: str) -> None:
         """Record an error of the statement ``text``, unless its row may have caused it."""
         details = error.diag
-        if isinstance(error, _OF_TABLE) and not details.constraint_name and details.source_function != _RAISE:
+        if isinstance(error, _OF_TABLE) and not details.constraint_name and details.source_function != RAISE:
             self._failures.append(_Failure(type(error).__name__, details.message_primary, changes_rows(text)))
 
     def note_repair(self) -> None:
