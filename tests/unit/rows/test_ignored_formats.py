@@ -5,7 +5,7 @@ import json
 import re
 import warnings
 from dataclasses import make_dataclass
-from datetime import date, datetime
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import IntEnum
 from typing import Annotated, Any, Generic, Literal, TypeVar
@@ -112,3 +112,29 @@ def test_the_advised_filter_silences_the_warning(model):
         value_of([1.25], model)
     warnings.filterwarnings(*ast.literal_eval(re.search("filterwarnings(.*)", str(caught[0].message))[1]))
     assert value_of([1.25], model) == [1.25]
+
+
+def validated(kind, validator=lambda value: value):
+    return model_with(Annotated[kind, pydantic.BeforeValidator(validator)])
+
+
+@pytest.mark.parametrize(
+    "kind, value", [(datetime, "20260231"), (datetime, 20260131), (datetime, "45293.5"), (date, "00000000")]
+)
+def test_digits_that_became_a_date_in_1970_behind_a_validator_warn_once(kind, value):
+    with pytest.warns(UserWarning, match=r"^Row\.value: .*Unix time") as caught:
+        assert value_of(value, validated(kind), FileFormat(date_format="%d.%m.%Y")).year == 1970
+    assert len(caught) == 1
+
+
+@pytest.mark.parametrize(
+    "value, validator, year",
+    [
+        ("01.01.1970", lambda value: value, 1970),
+        ("1769817600", lambda value: value, 2026),
+        ("45293", lambda value: datetime(1899, 12, 30, tzinfo=UTC) + timedelta(int(value)), 2024),
+        ("86400", lambda value: datetime.fromtimestamp(int(value), UTC), 1970),
+    ],
+)
+def test_a_date_that_was_meant_causes_no_warning_about_unix_time(value, validator, year):
+    assert value_of(value, validated(datetime, validator), FileFormat(date_format="%d.%m.%Y")).year == year
