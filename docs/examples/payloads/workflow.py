@@ -8,11 +8,13 @@ payloads = PayloadStore(os.environ["BUCKET"])
 
 
 def clean(event: dict[str, str], _: object) -> dict[str, str]:
-    with payloads.open(Claim.from_json(event["claim"])) as stream:
+    tenant = event["tenant"]
+    with payloads.open(Claim.from_json(event["claim"]), tenant_id=tenant) as stream:
         text = stream.text().replace("\r\n", "\n")
-    return {"claim": payloads.put(text.encode(), content_type="text/plain").to_json()}
+    claim = payloads.put(text.encode(), tenant_id=tenant, content_type="text/plain")
+    return {"tenant": tenant, "claim": claim.to_json()}
 
 
 def count(event: dict[str, str], _: object) -> dict[str, int]:
-    with payloads.open(Claim.from_json(event["claim"])) as stream:
+    with payloads.open(Claim.from_json(event["claim"]), tenant_id=event["tenant"]) as stream:
         return {"lines": sum(1 for _ in stream.open_text())}
