@@ -9,11 +9,12 @@ from aws_cdk import aws_events as events
 from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Annotations, Match, Template
 
-from claim_check_cdk import FifoOptions, KeyFilter, S3Ingest
+from claim_check_cdk import FifoOptions, KeyFilter, MessageQueue, S3Ingest
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
     imported_queue,
+    new_app,
     new_stack,
     resources,
     rules_of,
@@ -139,3 +140,53 @@ def test_an_imported_queue_gets_a_warning_with_the_rule_name_pattern(count, warn
     load_partners(without_function(stack, queue=imported_queue(stack)), count)
     text = Match.string_like_regexp(r"need 2 EventBridge rules.*:rule/\*-TestedLoadFromDrops1\*")
     assert len(Annotations.from_stack(stack).find_warning("*", text)) == warnings
+
+
+# --- An ingest in several stacks --------------------------------------------------------------------------------------
+
+
+def ingest_in(stack, **options):
+    code = {"apply_put": HANDLER, "apply_delete": HANDLER, "handler_package": PACKAGE}
+    return S3Ingest(stack, "Tested", reconcile=False, **code, **options)
+
+
+def queue_in(stack):
+    return MessageQueue(stack, "Queue", function_timeout=cdk.Duration.minutes(3))
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+def test_the_cycle_between_a_bucket_and_its_ingest_names_the_argument_that_ends_it(is_nested):
+    def synthesize(**options):
+        app = new_app()
+        data, code = cdk.Stack(app, "Data"), cdk.Stack(app, "Code")
+        bucket = s3.Bucket(cdk.NestedStack(data, "Inner") if is_nested else data, "Files", bucket_name="files")
+        ingest_in(code, bucket=bucket, manage_notifications=True, **options)
+        cdk.CfnOutput(code, "Used", value=bucket.bucket_arn)
+        app.synth()
+
+    with pytest.raises(RuntimeError, match=r"(?s)through='eventbridge'.*cyclic reference"):
+        synthesize()
+    synthesize(through="eventbridge")
+
+
+def test_the_cycle_between_an_ingests_rule_and_its_queue_names_its_fix():
+    app = new_app()
+    ingest_in(cdk.Stack(app, "Code"), queue=queue_in(cdk.Stack(app, "Data")), through="eventbridge")
+    with pytest.raises(RuntimeError, match="create the queue and the S3Ingest in one stack"):
+        app.synth()
+
+
+def test_an_ingest_may_send_to_a_queue_in_another_stack_that_has_its_own_policy():
+    app = new_app()
+    queue = queue_in(cdk.Stack(app, "Data"))
+    ingest_in(cdk.Stack(app, "Code"), queue=queue, through="eventbridge")
+    queue.queue.node.try_remove_child("Policy")
+    assert [stack.id for stack in app.synth().get_stack_by_name("Code").dependencies if stack.id == "Data"] == ["Data"]
+
+
+@pytest.mark.parametrize("nested, is_cycle", [("queue", True), ("ingest", False), ("queue ingest", True), ("", False)])
+def test_a_cycle_through_nested_stacks_causes_a_warning(nested, is_cycle):
+    stack = new_stack()
+    at = {part: cdk.NestedStack(stack, part) if part in nested else stack for part in ("queue", "ingest")}
+    ingest_in(at["ingest"], queue=queue_in(at["queue"]), through="eventbridge")
+    assert ("nested-cycle" in rules_of(stack)) == is_cycle
