@@ -1,5 +1,7 @@
 """`add_producer` connects a function to a pipeline, and warns if that bypasses the pipeline's topic."""
 
+import json
+
 import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_events as events
@@ -8,8 +10,9 @@ from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
+from claim_check.settings import ProducerSettings
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, Outbox, ProducerFunction, UploadApi
-from tests.support.templates import flags, make_function, make_stack, only, resources, warnings_of
+from tests.support.templates import flags, imported_queue, make_function, make_stack, only, resources, warnings_of
 
 pytestmark = pytest.mark.slow
 
@@ -89,6 +92,51 @@ def test_a_pipelines_consumer_cannot_be_added_as_a_topic_producer(stack):
     pipeline = make_pipeline(stack, handler=HANDLER)
     with pytest.raises(InvalidSettingsError, match="Outbox"):
         pipeline.add_producer(pipeline.function, topic=sns.Topic(stack, "Topic"))
+
+
+@pytest.mark.parametrize("to_topic", [False, True])
+def test_a_producer_that_is_added_again_is_advised_to_grant_the_other_tenant(stack, to_topic):
+    pipeline, function = make_pipeline(stack), make_function(stack)
+    topic = sns.Topic(stack, "Topic") if to_topic else None
+    pipeline.add_producer(function, tenants=["acme"], topic=topic)
+    with pytest.raises(InvalidSettingsError, match="grant_publish") as caught:
+        pipeline.add_producer(function, tenants=["globex"], topic=topic)
+    assert "Outbox" not in str(caught.value)
+    pipeline.grant_publish(function, tenants=["globex"], topic=topic)
+    policy = str(only(Template.from_stack(stack), "AWS::IAM::Policy"))
+    assert "tenants/acme/" in policy
+    assert "tenants/globex/" in policy
+
+
+def test_a_producer_can_keep_a_second_pipelines_settings_in_a_variable_of_its_own(stack):
+    function, second = make_function(stack), make_pipeline(stack, "Second", queue=imported_queue(stack))
+    make_pipeline(stack, "First").add_producer(function)
+    with pytest.raises(InvalidSettingsError, match="to_json_string"):
+        second.add_producer(function)
+    second.grant_publish(function)
+    function.add_environment("SECOND", stack.to_json_string(second.producer_environment()))
+    variables = only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]
+    _, parts = variables["SECOND"]["Fn::Join"]
+    deployed = "".join(part if isinstance(part, str) else "resolved" for part in parts)
+    assert ProducerSettings.from_environment(json.loads(deployed)).queue_url.endswith("/111122223333/orders")
+
+
+@pytest.mark.parametrize(
+    "kind, wire_format, is_subscribed, warnings",
+    [
+        (events.EventBus, "extended-client", True, 1),
+        (events.EventBus, "extended-client-legacy", True, 1),
+        (events.EventBus, "extended-client", False, 0),
+        (events.EventBus, "claim-check", True, 0),
+        (sns.Topic, "extended-client", True, 0),
+    ],
+)
+def test_the_extended_clients_format_causes_a_warning_only_on_a_bus(stack, kind, wire_format, is_subscribed, warnings):
+    pipeline, topic = make_pipeline(stack), kind(stack, "Topic")
+    pipeline.add_producer(make_function(stack), wire_format=wire_format, topic=topic)
+    if is_subscribed:
+        pipeline.subscribe(topic)
+    assert len(warnings_of(stack, "bus-wire-format")) == warnings
 
 
 def test_all_mistakes_are_reported_together(stack):
