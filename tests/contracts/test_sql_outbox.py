@@ -64,6 +64,14 @@ def test_the_application_can_pass_its_own_connection(world: SqlWorld) -> None:
     assert (world.orders(), world.sent()) == (["o-1"], ["OrderPlaced-o-1"])
 
 
+def test_the_example_commits_when_an_earlier_query_began_the_transaction(world: SqlWorld) -> None:
+    place = load("outbox/place_sql.py").place
+    with world.connection() as connection:
+        connection.execute("SELECT count(*) FROM orders")
+        place(world.outbox(), connection, "o-1")
+    assert (world.orders(), world.states()) == (["o-1"], ["PENDING"])
+
+
 def test_an_event_can_be_staged_in_a_sqlalchemy_session(world: SqlWorld) -> None:
     outbox = world.outbox()
     with world.connection() as one:
