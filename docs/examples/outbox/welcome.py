@@ -1,0 +1,33 @@
+"""Gives each customer in a daily file one bonus and one event, however often the customer appears."""
+
+from contextlib import suppress
+from functools import cache
+
+from claim_check import AlreadyStaged, Event, Message, Table, Transaction
+from claim_check.outbox import Outbox
+
+WELCOMED = Table("welcomed", partition_key="id")
+ACCOUNTS = Table("accounts", partition_key="id")
+
+
+@cache
+def outbox() -> Outbox:
+    return Outbox.from_environment()
+
+
+def welcome(tenant: str, customer: str, tx: Transaction) -> None:
+    event = Event.json({"id": customer}, event_type="Welcomed", tenant_id=tenant, message_id=f"Welcomed-{customer}")
+    key = {"id": f"{tenant}#{customer}"}
+    if tx.get(WELCOMED, key) is None:
+        tx.put(WELCOMED, key)
+        with suppress(AlreadyStaged):
+            outbox().stage(event, tx)
+            tx.update(ACCOUNTS, key, "ADD cents :bonus", values={":bonus": 500})
+
+
+def handle(message: Message, tx: Transaction) -> None:
+    def save(rows: list[dict[str, str]], tx: Transaction) -> None:
+        for row in rows:
+            welcome(message.tenant_id, row["customer"], tx)
+
+    tx.load(message.rows(), save)
