@@ -81,18 +81,20 @@ def test_a_skipped_message_is_saved_even_if_no_consumer_has_seen_it_since_its_re
     assert system.applied("billing") == ["a"]
 
 
-def test_a_skipped_message_stays_if_its_copy_cannot_be_saved(account, system):
+@pytest.mark.parametrize("on_poison", [None, "dead-letter"], ids=["standard", "FIFO"])
+def test_a_skipped_message_stays_if_its_copy_cannot_be_saved(account, system, on_poison):
     def deny_writes(_service, operation, _request):
         if operation == "PutItem":
             raise ClientError({"Error": {"Code": "AccessDeniedException"}}, operation)
 
-    system.deploy(once_per="upload")
+    system.deploy(once_per="upload", on_poison=on_poison)
     dlq = fail_and_move(system)
     system.run("inbox skip a --go")
     account.before_call.append(deny_writes)
     report = system.report("dlq redrive --go")
     (stayed,) = report["stayed"]
     assert "write access to the inbox" in stayed["text"]
+    assert ("FIFO group" in stayed["text"]) == bool(on_poison)
     assert (report["succeeded"], len(dlq.messages)) == (True, 1)
 
 

@@ -217,3 +217,12 @@ def test_version_0_3_is_mentioned_only_if_the_consumer_has_no_newer_setting(pipe
         for identity in ("e-1", "unknown"):
             assert ("0.3" in pipeline.run("dlq", "export", identity, "case", code=1)) == (not newer)
     assert ("0.3 consumer" in pipeline.run("inbox", "skip", "e-1")) == (not newer)
+
+
+@pytest.mark.parametrize("is_its_tenant", [True, False])
+def test_replace_describes_an_unfinished_event_only_of_the_given_tenant(pipeline, is_its_tenant):
+    fail_with_a_dead_letter_queue(pipeline)
+    Path("new.json").write_text("{}")
+    tenant = pipeline.row().tenant_id if is_its_tenant else "other"
+    printed = pipeline.run("dlq", "replace", "e-1", "new.json", "--tenant", tenant, code=1)
+    assert ("The event is waiting for a retry" in printed) == is_its_tenant
