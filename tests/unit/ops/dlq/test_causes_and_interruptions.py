@@ -43,6 +43,7 @@ def test_a_listed_cause_deletes_only_its_messages(command):
         (["can't find the customer, so it isn't billed", "can't parse the total, so it isn't billed"], 2),
         (["can't find 'Ann Lee', so it isn't billed", "can't find 'Bo', so it isn't billed"], 1),
         (["no column b'net total'", "no column b'tax'"], 1),
+        (["找不到客户'Ann'", "找不到客户'Bo'"], 1),
     ],
 )
 def test_an_apostrophe_does_not_hide_what_tells_causes_apart(command, texts, causes):
