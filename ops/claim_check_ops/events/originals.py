@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from claim_check.consume.inbox.message_copies import copy_in
 from claim_check.consume.replacement import ORIGINAL, REPLACEMENT
-from claim_check.object_keys import PAYLOAD_PREFIX
+from claim_check.object_keys import PAYLOAD_PREFIX, parse_object_key
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -35,7 +35,7 @@ def address_of(settings: ConsumerSettings, bucket: str | None, key: str | None) 
 
     Return None if this library generated the key, because a generated key means nothing to the reader.
     """
-    if key is None or (bucket == settings.bucket and key.startswith(PAYLOAD_PREFIX)):
+    if key is None or parse_object_key(key) or (bucket == settings.bucket and key.startswith(PAYLOAD_PREFIX)):
         return None
     return f"s3://{bucket}/{key}"
 

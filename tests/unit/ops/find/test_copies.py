@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from claim_check.object_keys import object_key
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.events.selection import Selection
 from claim_check_ops.find.command import _summary
@@ -130,3 +131,13 @@ def test_a_senders_file_is_found_by_name_in_a_folder_named_payloads(world, bucke
     (row,) = world.table.rows.values()
     world.table.rows[row.key] = replace(row, payload_bucket=bucket, payload_key="payloads/a.txt")
     assert [event.file for event in events(world, ids=["a.txt"])] == files
+
+
+def test_a_generated_key_in_a_former_bucket_is_not_shown_as_a_file(world):
+    world.handler = lambda *_: None
+    world.send()
+    world.work()
+    (row,) = world.table.rows.values()
+    key = object_key(tenant_id="acme", event_type="Sent", idempotency_key="e-1", sha256="0" * 64)
+    world.table.rows[row.key] = replace(row, payload_bucket="former-bucket", payload_key=key)
+    assert [event.file for event in events(world, ids=[row.message_id])] == [None]
