@@ -83,7 +83,7 @@ class Operator:
                 self._update_outbox_table(operation, option, shorthand)
             case ["cdk", "deploy"]:
                 self.warehouse.deploy(self._stream_arn)
-            case ["cdk", "diff"]:
+            case ["cdk", "diff", "**"]:
                 resources = self.account.stack.template["Resources"].values()
                 assert {one["DeletionPolicy"] for one in resources if one["Type"].endswith("::Table")} == {"Retain"}
             case _:
