@@ -334,7 +334,7 @@ def test_a_new_project_passes_its_ci_workflow_on_another_machine(
     monkeypatch.chdir(renamed)
     machine = install(tmp_path / "venv", "-r", "requirements.txt")
     done = machine.run(renamed, LIKE_WINDOWS, "pytest", "--basetemp", str(tmp_path / "pytest"))
-    assert "5 passed" in done.stdout, done.stdout + done.stderr
+    assert "6 passed" in done.stdout, done.stdout + done.stderr
     done = machine.run(renamed, LIKE_WINDOWS, "app")
     assert done.returncode == 0, done.stderr
     assert len(list(renamed.glob("cdk.out/asset.*/scans/handler.py"))) == 1
