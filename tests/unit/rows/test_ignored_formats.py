@@ -3,6 +3,7 @@
 import ast
 import json
 import re
+import runpy
 import warnings
 from dataclasses import make_dataclass
 from datetime import UTC, date, datetime, timedelta
@@ -15,6 +16,7 @@ import pytest
 from typing_extensions import TypeAliasType
 
 from claim_check import FileFormat
+from claim_check.rows import ignored_formats
 from tests.support.rows import read
 
 COMMA = FileFormat(decimal=",")
@@ -138,3 +140,8 @@ def test_digits_that_became_a_date_in_1970_behind_a_validator_warn_once(kind, va
 )
 def test_a_date_that_was_meant_causes_no_warning_about_unix_time(value, validator, year):
     assert value_of(value, validated(datetime, validator), FileFormat(date_format="%d.%m.%Y")).year == year
+
+
+def test_the_checks_load_with_an_early_pydantic_2_that_does_not_export_its_time_zone(monkeypatch):
+    monkeypatch.delattr("pydantic_core.TzInfo")
+    assert "checked_for_unix_time" in runpy.run_path(ignored_formats.__file__)
