@@ -4,7 +4,7 @@ import asyncio
 import builtins
 import io
 import sys
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from concurrent.futures import Executor, Future, ThreadPoolExecutor, as_completed
 
 import pytest
 
@@ -179,6 +179,15 @@ def test_a_returned_map_that_has_read_its_whole_file_may_close_it():
     def handle(_, tx):
         with ThreadPoolExecutor(2) as pool, io.StringIO("one line") as file:
             return [pool.map(lambda _: book(tx), file, buffersize=4)]
+
+    assert run(handle).rows("invoices") == [{"id": "a"}]
+
+
+def test_a_result_may_include_as_completed_of_a_generator():
+    def handle(_, tx):
+        with ThreadPoolExecutor(1) as pool:
+            jobs = [("a", pool.submit(book, tx))]
+        return [as_completed(future for _, future in jobs)]
 
     assert run(handle).rows("invoices") == [{"id": "a"}]
 
