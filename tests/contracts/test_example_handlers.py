@@ -75,14 +75,18 @@ def test_a_small_order_that_was_placed_is_invoiced(rows):
         (order_of(2), {"message_id": "another-event"}),
         (order_of(2), {"sensitive": True}),
         (order_of(2), {"domain_ref": {"orderId": "unknown"}}),
-        (order_of(700, "unknown"), {}),
     ],
-    ids=["same ID", "another ID", "in S3", "wrong reference", "never placed"],
+    ids=["same ID", "another ID", "in S3", "wrong reference"],
 )
 def test_an_order_that_differs_from_its_row_is_not_invoiced(rows, order, fields):
     rows.put(pk="tenant-1#o-1", sk="order", cents=700)
     assert invoice(rows, order, **fields).dead_lettered == "ClaimMismatch"
     assert rows.column("cents") == {"order": 700}
+
+
+def test_an_order_that_was_published_without_a_row_is_invoiced(rows):
+    assert invoice(rows, order_of(700)).dead_lettered is None
+    assert rows.column("cents") == {"invoice": 700}
 
 
 # --- Wallet ---------------------------------------------------------------------------------------------------------

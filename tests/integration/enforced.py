@@ -20,7 +20,6 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from claim_check import Claim, Envelope
-from claim_check.aws.dynamodb import to_dynamodb
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
@@ -30,7 +29,6 @@ from claim_check.object_keys import object_key
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.tables import PARTITION_KEY, inbox_key
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
-from claim_check_examples.orders import ORDER, ORDERS_TABLE, order_key, total
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.batch_calls import BATCH_CALLS
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
@@ -335,10 +333,6 @@ def record_of(function: Function, body: str, *, message_id: str = "", receipt_ha
 def process(function: Function, *, with_version: bool = True, tenant: str = TENANT) -> None:
     """Hand a consumer one message and look for its completed row. A claim names the version, if there is one."""
     message_id, payload = f"enforced-{uuid.uuid4().hex}", content(function)
-    if function.stack == "Orders":  # only an order that was placed gets an invoice
-        order = json.loads(payload)
-        placed = {"pk": order_key(tenant, order["orderId"]), "sk": ORDER, "cents": total(order)}
-        function.aws.dynamodb.put_item(TableName=function.variables[ORDERS_TABLE], Item=to_dynamodb(placed))
     claim = claim_of(function, message_id, payload, tenant)
     put = function.aws.s3.put_object(
         Bucket=claim.bucket, Key=claim.key, Body=payload, ContentType=claim.content_type, IfNoneMatch="*"
