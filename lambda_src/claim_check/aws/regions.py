@@ -6,10 +6,10 @@ import re
 from functools import lru_cache
 from typing import Final
 
+from claim_check.domains import AWS_DOMAIN
+
 _REGION: Final = r"([a-z]+(?:-[a-z]+)+-\d+)"
-_DOMAIN: Final = (
-    r"(?:amazonaws\.(?:com|com\.cn|eu)|api\.aws|api\.amazonwebservices\.(?:com\.cn|eu)|c2s\.ic\.gov|sc2s\.sgov\.gov)"
-)
+_DOMAIN: Final = rf"(?:{AWS_DOMAIN}|api\.aws|api\.amazonwebservices\.(?:com\.cn|eu))"  # with the dual-stack ones
 _HOST_END: Final = r"(?::\d+)?(?:/|$)"
 _WITH_REGION: Final = (
     rf"https?://(?:[\w.-]+\.)?sqs(?:-fips)?\.{_REGION}\.(?:vpce\.)?{_DOMAIN}{_HOST_END}"

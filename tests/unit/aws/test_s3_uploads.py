@@ -99,6 +99,13 @@ def test_a_presigned_url_uses_the_regional_endpoint() -> None:
     assert urlsplit(sign().url).netloc == f"payloads-bucket.s3.{REGION}.amazonaws.com"
 
 
+@pytest.mark.parametrize("region, domain", [("cn-north-1", "amazonaws.com.cn"), ("eusc-de-east-1", "amazonaws.eu")])
+def test_a_presigned_url_names_its_bucket_in_the_host_in_every_partition(monkeypatch, region, domain) -> None:
+    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"https://s3.{region}.{domain}")
+    client = make_client(session(), "s3", region, signing=True)
+    assert urlsplit(sign(S3ObjectStore(client)).url).netloc == f"payloads-bucket.s3.{region}.{domain}"
+
+
 def test_a_presigned_url_uses_a_custom_endpoint_unchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AWS_ENDPOINT_URL_S3", "http://127.0.0.1:4566")
     client = make_client(session(), "s3", signing=True)
