@@ -193,6 +193,7 @@ MOVED_MODULES: Final = {
 """Top-level modules of release 0.3 and their new paths. Both paths give one module, so patches and pickles work."""
 
 SPLIT_MODULES: Final = {
+    "sql.handler_connection": _moved("sql.joined_connection", "JoinedConnection"),
     "messages.envelope": {
         **_moved("errors", "InvalidEnvelope UnsupportedVersion UntrustedReference"),
         **_moved(
