@@ -5,6 +5,7 @@ import zlib
 
 import pytest
 
+from claim_check.payloads.compression import _THREADS_FROM_BYTES
 from tests.support.compressed_pipeline import CONTENT, WITHOUT_WAITING, CompressedPipeline
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -86,3 +87,12 @@ def test_0_11_reads_and_reuses_an_object_from_isal(embedded_aws, releases):
     assert run_release(releases, "0.11", pipeline, PUBLISH, CONTENT.decode()) == claim.to_json()
     assert pipeline.read_next() == []
     assert pipeline.stored() == sizes
+
+
+@pytest.mark.parametrize("version", ["0.3", "0.18"])
+def test_earlier_releases_read_an_object_that_several_cores_compressed(embedded_aws, releases, monkeypatch, version):
+    monkeypatch.setattr("claim_check.payloads.compression.usable_cores", lambda: 2)
+    pipeline = CompressedPipeline(embedded_aws)
+    claim = pipeline.publish(CONTENT * 6)
+    assert claim.content_length > _THREADS_FROM_BYTES
+    assert run_release(releases, version, pipeline, OPEN, [claim.to_json()]) == [claim.content_length]
