@@ -1,4 +1,4 @@
-"""Measures the memory use and speed of `tx.load` on a CSV file. The baselines are plain loops that can't resume."""
+"""Measures the memory use and speed of `tx.load` on a CSV file, and the guide's two ways to skip bad rows."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import os
 import time
 import uuid
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from datetime import date
 from decimal import Decimal
 from functools import partial
@@ -52,6 +53,9 @@ ROWS_PER_WRITE: Final = 10
 
 PUTS_PER_TRANSACTION: Final = 99
 
+PAYMENT_ROWS: Final = 20_000
+PAYMENT_ROUNDS: Final = 2
+
 _BUCKET: Final = SETTINGS["CLAIM_CHECK_BUCKET"]
 _ORDERS: Final = Table("orders", "id")
 _COPY: Final = "COPY sale (id, sold_on, price, quantity, note) FROM STDIN"
@@ -65,12 +69,19 @@ _METHOD: Final = (
     f"{sales.COLUMNS}. Both sides `COPY` them with psycopg into a table with a primary key, on a real server "
     f"{DATABASE_SECONDS * 1000:g} ms away, and the plain loop commits {COPY_ROWS:,} rows at a time."
 )
+_SKIPPING_TOPIC: Final = Topic(Section.LARGE_PAYLOADS, "Skipping bad rows in a load", "Savepoints", ours="`COPY`")
+_SKIPPING_METHOD: Final = (
+    "Both sides run a handler from [Skip a bad item](guides/large-loads.md#skip-a-bad-item) on the same "
+    f"{PAYMENT_ROWS:,} rows, and must store the same ones. One halves a failed `COPY` and records its rejects, and the "
+    "other takes a savepoint for each row. The bad rows are evenly spaced and repeat a key, so only the server can "
+    f"find them. PostgreSQL runs on the same machine. Each result is the best of {PAYMENT_ROUNDS} alternating rounds."
+)
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
     """Compare the rows per second of `tx.load` and a plain loop, for both DynamoDB and PostgreSQL.
 
-    Then check how much the peak memory of `tx.load` grows when the file has ten times as many rows.
+    Then compare the two ways to skip bad rows, and check how much the peak memory grows at ten times the rows.
     """
     stand.say("loading into DynamoDB")
     seconds = _run(stand, "dynamodb_seconds", _orders(stand, DYNAMODB_ROWS))
@@ -84,6 +95,8 @@ def measure(stand: Stand) -> Iterator[Figure]:
         seconds = _run(stand, "postgres_seconds", path, url=far.url)
     yield _rate("PostgreSQL", POSTGRES_ROWS, seconds, goal=0.6)
 
+    yield from _skipping(stand)
+
     stand.say("memory at ten times the rows")
     few, many = (_run(stand, "peak_of_a_load", _orders(stand, rows), delay=0) for rows in MEMORY_ROWS)
     how = (
@@ -92,6 +105,23 @@ def measure(stand: Stand) -> Iterator[Figure]:
     )
     name = f"memory of `tx.load`, {MEMORY_ROWS[1]:,} : {MEMORY_ROWS[0]:,} rows"
     yield Figure.at_most(name, round(many / few, 2), 1.1, unit="x", how=how)
+
+
+def _skipping(stand: Stand) -> Iterator[Figure]:
+    stand.say("skipping bad rows")
+    with closing(large_tables.new_database(stand.postgres.url, "payments")) as created:
+        created.execute(sales.example("copy_good_rows.py")["SCHEMA"].encode())
+    url = large_tables.url_of(stand.postgres.url, "payments")
+    path = stand.folder / "payments.csv"
+    for label, bad_percent, goal in (("no bad rows", 0, 10), ("1% bad rows", 1, 2)):
+        ids = (0 if number % 100 >= 100 - bad_percent else number for number in range(PAYMENT_ROWS))
+        lines = (f"p-{key:07},{cents}\n" for cents, key in enumerate(ids))
+        path.write_text("id,cents\n" + "".join(lines), encoding="utf-8")
+        bulk, savepoints = _run(stand, "skipping_seconds", path, url=url)
+        row = Row(f"Rows per second with {label}", Unit.RATE, PAYMENT_ROWS / bulk, PAYMENT_ROWS / savepoints)
+        name = f"rows/s of `COPY` : savepoints, {label}"
+        figure = Figure.at_least(name, round(row.ratio, 2), goal, unit="x", how=_SKIPPING_METHOD)
+        yield figure.on_page(_SKIPPING_TOPIC, row)
 
 
 def _orders(stand: Stand, rows: int) -> Path:
@@ -165,6 +195,22 @@ def postgres_seconds(path: str, url: str) -> list[float]:
     return _best_in_turn(partial(_deliver, consumer, path), plain, after_each=check_and_empty)
 
 
+def skipping_seconds(path: str, url: str) -> list[float]:
+    """Return the best time to load the file's good rows with `COPY`, and with a savepoint for each row."""
+    expected: dict[str, int] = {}
+    for row in _rows(boto3.client("s3")):
+        expected.setdefault(row["id"], int(row["cents"]))
+
+    def check_and_empty() -> None:
+        if database(url).execute(b"SELECT id, cents FROM payment ORDER BY cents") != list(expected.items()):
+            raise BenchmarkError("a load didn't store exactly the first row with each key")
+        database(url).execute(b"TRUNCATE payment, reject")
+
+    handlers = (sales.example(name)["handle"] for name in ("copy_good_rows.py", "skip_bad_rows.py"))
+    loads = (partial(_deliver, _consumer(handler, CLAIM_CHECK_INBOX_TABLE=url), path) for handler in handlers)
+    return _best_in_turn(*loads, after_each=check_and_empty, rounds=PAYMENT_ROUNDS)
+
+
 def peak_of_a_load(path: str) -> int:
     """Load the file, and return this process's peak memory in bytes."""
 
@@ -193,7 +239,9 @@ def _rows(s3: Any) -> Iterator[dict[str, str]]:
     return csv.DictReader(io.TextIOWrapper(body, encoding="utf-8", newline=""))
 
 
-def _best_in_turn(*loads: Callable[[], None], after_each: Callable[[], None] = lambda: None) -> list[float]:
+def _best_in_turn(
+    *loads: Callable[[], None], after_each: Callable[[], None] = lambda: None, rounds: int = ROUNDS
+) -> list[float]:
     def seconds(load: Callable[[], None]) -> float:
         began = time.perf_counter()
         load()
@@ -202,5 +250,5 @@ def _best_in_turn(*loads: Callable[[], None], after_each: Callable[[], None] = l
         return elapsed
 
     gc.freeze()  # as Lambda's entry point does once it has started
-    rounds = [[seconds(load) for load in loads] for _ in range(ROUNDS)]
-    return [min(side) for side in zip(*rounds, strict=True)]
+    times = [[seconds(load) for load in loads] for _ in range(rounds)]
+    return [min(side) for side in zip(*times, strict=True)]
