@@ -1,6 +1,6 @@
 """Book an invoice once, for a customer that exists."""
 
-from claim_check import Condition, ConsumeError, Message, PermanentError, Table, Transaction
+from claim_check import ConsumeError, Message, PermanentError, Table, Transaction
 
 INVOICES = Table("invoices", partition_key="tenant", sort_key="number")
 CUSTOMERS = Table("customers", partition_key="tenant", sort_key="customer")
@@ -23,13 +23,13 @@ def handle(message: Message, tx: Transaction) -> None:
     tx.put(
         INVOICES,
         {"tenant": message.tenant_id, "number": invoice["number"], "total": invoice["total"]},
-        condition=Condition(expression="attribute_not_exists(tenant)"),
+        condition="attribute_not_exists(tenant)",
         if_condition_fails=DuplicateInvoice("this invoice number is already booked"),
     )
     tx.check(
         CUSTOMERS,
         {"tenant": message.tenant_id, "customer": invoice["customer"]},
-        condition=Condition(expression="attribute_exists(tenant)"),
+        condition="attribute_exists(tenant)",
         if_condition_fails=CustomerUnknown("this customer does not exist yet"),
     )
     tx.update(

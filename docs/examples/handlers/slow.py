@@ -15,4 +15,4 @@ def handle(message: Message, tx: Transaction) -> None:
         if message.remaining_seconds() < SECONDS_FOR_A_PAGE:
             raise DeadlineExceeded(f"{pages} pages done; the next attempt starts again")
         pages += 1
-    tx.put(PAGES, {"document": f"{message.tenant_id}#{message.message_id}", "pages": pages})
+    tx.put(PAGES, {"document": f"{message.tenant_id}#{message.idempotency_key}", "pages": pages})

@@ -9,7 +9,7 @@ SCANS = Table("scans", partition_key="id")
 
 def handle(message: Message, tx: Transaction) -> None:
     text = message.derive(message.read().upper(), content_type="text/plain")  # stands in for OCR
-    tx.put(SCANS, {"id": f"{message.tenant_id}#{message.message_id}", "text": text.to_json()})
+    tx.put(SCANS, {"id": f"{message.tenant_id}#{message.idempotency_key}", "text": text.to_json()})
 
 
 def test_the_row_points_to_the_text() -> None:

@@ -1,14 +1,13 @@
-"""A handler for two event types, and its tests. Use a FIFO queue, or a cancellation can overtake its order."""
+"""A handler for two event types, and its tests."""
 
 from decimal import Decimal
 
 from pydantic import BaseModel
 
-from claim_check import Message, Router, Table, Transaction
-from claim_check.testing import run
+from claim_check import Event, Message, Router, Table, Transaction
+from claim_check.testing import run, run_batch
 
 ORDERS = Table("orders", partition_key="id")
-router = Router()  # the pipeline's handler is "orders.handler:router"
 
 
 class Order(BaseModel):
@@ -16,19 +15,34 @@ class Order(BaseModel):
     total: Decimal
 
 
+router = Router()  # the pipeline's handler is "orders.handler:router"
+
+
 @router.on("OrderPlaced")
 def place(message: Message, tx: Transaction) -> None:
-    tx.put(ORDERS, message.parse(Order))
+    order = message.parse(Order)
+    key = {"id": f"{message.tenant_id}#{order.id}"}
+    stored = tx.get(ORDERS, key) or key  # the cancellation can arrive first
+    tx.put(ORDERS, {**stored, "total": order.total})
 
 
 @router.on("OrderCanceled")
 def cancel(message: Message, tx: Transaction) -> None:
-    tx.delete(ORDERS, {"id": message.json()["id"]})
+    key = {"id": f"{message.tenant_id}#{message.json()['id']}"}
+    stored = tx.get(ORDERS, key) or key
+    tx.put(ORDERS, {**stored, "canceled": True})
 
 
 def test_an_order_is_stored() -> None:
     result = run(router, b'{"id": "o-1", "total": 19.99}', event_type="OrderPlaced")
-    assert result.rows("orders") == [{"id": "o-1", "total": Decimal("19.99")}]
+    assert result.rows("orders") == [{"id": "tenant-1#o-1", "total": Decimal("19.99")}]
+
+
+def test_the_events_can_arrive_in_either_order() -> None:
+    placed = Event.json({"id": "o-1", "total": 5}, event_type="OrderPlaced", tenant_id="acme")
+    canceled = Event.json({"id": "o-1"}, event_type="OrderCanceled", tenant_id="acme")
+    for events in ([placed, canceled], [canceled, placed]):
+        assert run_batch(router, events).rows("orders") == [{"id": "acme#o-1", "total": 5, "canceled": True}]
 
 
 def test_an_order_without_a_total_is_dead_lettered() -> None:

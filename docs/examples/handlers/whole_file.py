@@ -2,6 +2,9 @@
 
 import zipfile
 from decimal import Decimal
+from typing import Annotated
+
+from pydantic import BaseModel, Field
 
 from claim_check import Message, Table, Transaction
 
@@ -10,13 +13,26 @@ FILES = Table("files", partition_key="id")
 
 def add_prices(message: Message, tx: Transaction) -> None:
     total = sum(line["price"] for line in message.json(parse_float=Decimal))
-    tx.put(FILES, {"id": f"{message.tenant_id}#{message.message_id}", "total": total})
+    tx.put(FILES, {"id": f"{message.tenant_id}#{message.idempotency_key}", "total": total})
+
+
+class Line(BaseModel):
+    price: Decimal
+
+
+class Invoice(BaseModel):
+    lines: Annotated[list[Line], Field(fail_fast=True)]  # stop at the first invalid line
+
+
+def add_lines(message: Message, tx: Transaction) -> None:
+    total = sum(line.price for line in message.parse(Invoice).lines)
+    tx.put(FILES, {"id": f"{message.tenant_id}#{message.idempotency_key}", "total": total})
 
 
 def count_rows(message: Message, tx: Transaction) -> None:
-    tx.put(FILES, {"id": f"{message.tenant_id}#{message.message_id}", "rows": len(message.rows())})
+    tx.put(FILES, {"id": f"{message.tenant_id}#{message.idempotency_key}", "rows": len(message.rows())})
 
 
 def list_archive(message: Message, tx: Transaction) -> None:
     with zipfile.ZipFile(message.open()) as archive:
-        tx.put(FILES, {"id": f"{message.tenant_id}#{message.message_id}", "names": archive.namelist()})
+        tx.put(FILES, {"id": f"{message.tenant_id}#{message.idempotency_key}", "names": archive.namelist()})
