@@ -1,34 +1,38 @@
-"""Test a handler with several events, and with a crash."""
+"""Test a handler with a crash, a duplicate, a late event, and two tenants."""
 
 from claim_check import Event, Message, Table, Transaction
 from claim_check.testing import run, run_batch
 
-DOCUMENTS = Table("documents", partition_key="name")
+PLANS = Table("plans", partition_key="tenant")
 COUNTERS = Table("counters", partition_key="tenant")
 
 
-def handle(message: Message, tx: Transaction) -> None:
-    tx.put(DOCUMENTS, {"name": message.domain_ref["name"], "text": message.text()})
-
-
-def test_the_last_version_wins() -> None:
-    versions = [  # a group_id makes the queue a FIFO queue
-        Event("Saved", tenant_id="acme", payload=text, group_id="plan", domain_ref={"name": "plan"})
-        for text in (b"draft", b"final")
-    ]
-    assert run_batch(handle, versions).rows("documents") == [{"name": "plan", "text": "final"}]
+def count(message: Message, tx: Transaction) -> None:
+    tx.update(COUNTERS, {"tenant": message.tenant_id}, "ADD uploads :one", values={":one": 1})
 
 
 def test_a_crash_before_the_commit() -> None:
-    result = run(handle, b"final", domain_ref={"name": "plan"}, crashes=1)
+    result = run(count, crashes=1)
     assert (result.attempts, len(result.writes)) == (2, 1)
 
 
-def count(message: Message, tx: Transaction) -> None:
-    tx.update(COUNTERS, {"tenant": message.tenant_id}, "ADD documents :one", values={":one": 1})
+def test_a_duplicate() -> None:
+    event = Event("Uploaded", tenant_id="acme", message_id="2026-07", payload=b"tea,2")
+    (write,) = run_batch(count, [event, event]).writes
+    assert (write.key, write.values) == ({"tenant": "acme"}, {":one": 1})
 
 
-def test_an_update() -> None:
-    (write,) = run(count, tenant_id="acme").writes  # rows() has only what was put
-    assert write.key == {"tenant": "acme"}
-    assert (write.update, write.values) == ("ADD documents :one", {":one": 1})
+def keep_newest(message: Message, tx: Transaction) -> None:
+    key, version = {"tenant": message.tenant_id}, message.json()["version"]
+    plan = tx.get(PLANS, key)  # in a test, this finds what earlier events have put
+    if plan is None or plan["version"] < version:
+        tx.put(PLANS, {**key, "version": version})
+
+
+def test_a_late_event_and_a_second_tenant() -> None:
+    events = [
+        Event.json({"version": version}, event_type="Saved", tenant_id=tenant, message_id=f"plan-v{version}")
+        for tenant, version in [("acme", 2), ("acme", 1), ("globex", 1)]
+    ]
+    plans = run_batch(keep_newest, events).rows("plans")
+    assert plans == [{"tenant": "acme", "version": 2}, {"tenant": "globex", "version": 1}]

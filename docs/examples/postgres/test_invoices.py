@@ -18,7 +18,7 @@ def handle(message: Message, tx: Transaction) -> None:
 
 def test_an_invoice_is_stored_once_despite_a_crash() -> None:
     with psycopg.connect(DATABASE, autocommit=True) as connection:
-        connection.execute("DROP TABLE IF EXISTS invoice")
+        connection.execute("DROP TABLE IF EXISTS invoice")  # an earlier test's rows are still there
         connection.execute("CREATE TABLE invoice (tenant text, id text, size int)")
         result = run(handle, b"%PDF-1.7", message_id="2026-07", database=DATABASE, crashes=1)
         assert (result.attempts, result.error) == (2, None)

@@ -8,7 +8,8 @@ UPLOADS = Table("uploads", partition_key="id")
 
 def handle(message: Message, tx: Transaction) -> None:
     lines = sum(1 for _ in message.open_text())  # a verified stream from S3
-    tx.put(UPLOADS, {"id": f"{message.tenant_id}#{message.message_id}", "lines": lines})  # committed once
+    key = f"{message.tenant_id}#{message.idempotency_key}"  # the idempotency key defaults to the event's ID
+    tx.put(UPLOADS, {"id": key, "lines": lines})  # committed once
 
 
 def test_handle() -> None:
