@@ -64,6 +64,11 @@ def variables_of(container):
     return {entry["name"]: entry["value"] for entry in container["environment"]}
 
 
+def table_variable(container):
+    """A worker that doesn't run in the container needs this from its shell."""
+    return {"SIZES_TABLE": variables_of(container)["SIZES_TABLE"]}
+
+
 @contextmanager
 def running(aws, log, arguments, variables, *, program=COMMAND):
     environment = aws.process_environment() | variables
@@ -107,6 +112,8 @@ def test_the_example_has_an_s3_endpoint_task_protection_and_an_alarm_for_a_worke
     role, _ = only(template, "AWS::ECS::TaskDefinition")["TaskRoleArn"]["Fn::GetAtt"]
     policies = template.find_resources("AWS::IAM::Policy", {"Properties": {"Roles": [{"Ref": role}]}})
     assert "ecs:UpdateTaskProtection" in json.dumps(policies)
+    (sizes,) = (name for name in template.to_json()["Resources"] if name.startswith("Sizes"))
+    assert sizes in json.dumps(policies)
     assert any("ConsumerStopped" in name for name in template.find_resources("AWS::CloudWatch::Alarm"))
 
 
@@ -130,6 +137,8 @@ def test_the_container_processes_messages_reports_metrics_and_stops(embedded_aws
     variables = variables_of(container) | {MAX_ATTEMPTS: ATTEMPTS}  # `verify` waits for all attempts of a message
     with running(embedded_aws, log, arguments, variables) as process:
         assert EventStates.from_stack("Worker").get(published, wait_seconds=60).status == "completed"
+        (row,) = embedded_aws.dynamodb.scan(TableName=variables["SIZES_TABLE"])["Items"]
+        assert row["bytes"] == {"N": "300000"}
         wait_until(is_healthy, what="the health check to pass")
         wait_until(lambda: '"Processed":' in log.read_text(), what="metrics while the worker runs")
         assert "5 of 5 checks passed" in printed(embedded_aws, "verify", "Worker")
@@ -151,7 +160,7 @@ def test_cli_commands_find_a_worker_that_runs_outside_lambda(embedded_aws, conta
     scan.write_text("page 1")
     embedded_aws.sqs.send_message(QueueUrl=variables_of(container)["CLAIM_CHECK_QUEUE_URL"], MessageBody="no event")
     on_a_laptop = ["worker", "--consumer", "Worker/Scans", "--handler", "scans:handle"]
-    with running(embedded_aws, tmp_path / "log", on_a_laptop, {}) as process:
+    with running(embedded_aws, tmp_path / "log", on_a_laptop, table_variable(container)) as process:
         send = ["send", str(scan), "--tenant", "t-2", "--type", "Scanned", "--id", "scan-1", "--sensitive", "--wait"]
         assert "completed" in printed(embedded_aws, *send)
         wait_until(lambda: not is_empty(embedded_aws, variables_of(container)["CLAIM_CHECK_DLQ_URL"]), what="the DLQ")
@@ -202,7 +211,8 @@ def test_the_worker_script_handles_a_published_event_and_stops(embedded_aws, sta
         return json.loads(next(value for name, value in stack.outputs.items() if part in name))
 
     log = tmp_path / "log"
-    with running(embedded_aws, log, ["scans.py"], output(WORKER_OUTPUT), program=sys.executable) as process:
+    variables = output(WORKER_OUTPUT) | table_variable(container)
+    with running(embedded_aws, log, ["scans.py"], variables, program=sys.executable) as process:
         subprocess.run(
             [sys.executable, EXAMPLES / "publishing" / "with_metrics.py"],
             env=embedded_aws.process_environment() | output(PRODUCER_OUTPUT),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import os
 import re
@@ -17,12 +16,14 @@ from typing import Any
 import pytest
 import typer.main
 
-from claim_check.consume.processor import Handler
+from claim_check import Event
+from claim_check.testing import run_batch
 from claim_check.worker import loop as worker
 from claim_check.worker import queue
 from claim_check_cdk.consumers import fargate_worker, worker_scaling, worker_size
 from claim_check_ops.cli import app
 from docs.examples.worker import child_process
+from tests.support.examples import load
 from tests.support.harness import Fakes
 from tests.support.pages import DOCS, ROOT
 from tests.support.worker_world import make_worker
@@ -56,10 +57,12 @@ def test_the_image_has_every_file_that_the_handler_imports(tmp_path):
     assert subprocess.run([sys.executable, "-c", "import scans"], cwd=tmp_path, check=False).returncode == 0
 
 
-def test_the_worker_command_on_the_page_parses() -> None:
-    (line,) = re.findall(r"^claim-check worker (.*)$", PAGE, re.MULTILINE)
-    found = parsed(line.split())
-    assert (found["handler"], found["concurrency"]) == ("scans:handle", None), "the pipeline chooses the mode"
+def test_the_worker_commands_on_the_page_parse() -> None:
+    lines = re.findall(r"^claim-check worker (.*)$", PAGE, re.MULTILINE)
+    assert lines
+    for found in (parsed(line.split()) for line in lines):
+        assert (found["handler"], found["concurrency"]) == ("scans:handle", None), "the pipeline chooses the mode"
+        assert found["time_limit"] is not None, "the pipeline's timeout doesn't apply"
 
 
 def test_the_container_installs_only_extras_that_exist() -> None:
@@ -98,14 +101,19 @@ def test_the_child_process_ignores_ctrl_c(capsys, monkeypatch):
     assert capsys.readouterr().out.endswith(f": {signal.SIG_IGN} pages\n")
 
 
-def test_the_handler_runs_in_a_worker(capsys, monkeypatch):
+@pytest.fixture
+def handle(monkeypatch):
     monkeypatch.syspath_prepend(EXAMPLE)
-    spec = importlib.util.spec_from_file_location("scans", EXAMPLE / "scans.py")
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    handle: Handler = module.handle
+    monkeypatch.setenv("SIZES_TABLE", "sizes")
+    return load("worker/scans.py").handle
+
+
+def test_two_tenants_with_the_same_event_id_get_a_row_each(handle):
+    events = [Event("Scanned", tenant_id=tenant, message_id="s-1", payload=b"scan") for tenant in ("acme", "globex")]
+    assert run_batch(handle, events).rows("sizes") == [{"pk": "acme#s-1", "bytes": 4}, {"pk": "globex#s-1", "bytes": 4}]
+
+
+def test_the_handler_runs_in_a_worker(capsys, handle):
     world = Fakes()
     sent = world.send(world.envelope(b"x" * 1000))
     make_worker(world, handle).run()
@@ -116,7 +124,6 @@ def test_the_handler_runs_in_a_worker(capsys, monkeypatch):
 @pytest.mark.parametrize(
     "text",
     [
-        f"{fargate_worker.MAX_GRACE_SECONDS} seconds, the maximum",
         f"minus {worker_size.IMAGE_GIB} GiB for the image",
         f"for {worker_scaling.IDLE_MINUTES} minutes",
     ],

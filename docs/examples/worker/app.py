@@ -7,13 +7,13 @@ from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_ecr_assets as assets
 from aws_cdk import aws_ecs as ecs
 
-from claim_check_cdk import ClaimCheckPipeline
+from claim_check_cdk import ClaimCheckPipeline, DomainTable
 
 app = cdk.App(context={"claim-check:one-message": True, "claim-check:extended-alarms": True})
 stack = cdk.Stack(app, "Worker")
 pipeline = ClaimCheckPipeline(stack, "Scans", max_payload=cdk.Size.gibibytes(20), timeout=cdk.Duration.hours(6))
 cluster = ecs.Cluster(stack, "Cluster")
-cluster.vpc.add_gateway_endpoint("S3", service=ec2.GatewayVpcEndpointAwsService.S3)
+cluster.vpc.add_gateway_endpoint("S3", service=ec2.GatewayVpcEndpointAwsService.S3)  # avoids NAT charges
 service = ecs.FargateService(
     stack,
     "Service",
@@ -23,6 +23,10 @@ service = ecs.FargateService(
     min_healthy_percent=100,
 )
 image = ecs.ContainerImage.from_asset(str(Path(__file__).parent), platform=assets.Platform.LINUX_AMD64)
-pipeline.add_worker(service, image=image, handler="scans:handle")
-cluster.grant_task_protection(service.task_definition.task_role)
+container = pipeline.add_worker(service, image=image, handler="scans:handle")
+cluster.grant_task_protection(service.task_definition.task_role)  # for the handler's protected()
+
+table = DomainTable(stack, "Sizes").table
+container.add_environment("SIZES_TABLE", table.table_name)
+pipeline.grant_handler_table(table, ["put"])
 app.synth()

@@ -24,15 +24,13 @@ from claim_check import Message, Transaction
 
 
 def count_pages(path: Path) -> int:
-    """Parse the file, and return only the small result."""
-    return len(json.loads(path.read_bytes())["pages"])
+    return len(json.loads(path.read_bytes())["pages"])  # return little, because unpickling also holds the GIL
 
 
-def handle(message: Message, tx: Transaction) -> None:  # noqa: ARG001 - this one only looks
-    """Count the pages of a scan."""
+def handle(message: Message, _tx: Transaction) -> None:
     context = multiprocessing.get_context("forkserver")
     child = ProcessPoolExecutor(1, context, initializer=signal.signal, initargs=(signal.SIGINT, signal.SIG_IGN))
     with TemporaryDirectory() as folder, child:
         path = message.download(Path(folder) / "scan.json")
-        pages = child.submit(count_pages, path).result()
+        pages = child.submit(count_pages, path).result()  # raises if the child fails or dies
     print(f"{message.message_id}: {pages} pages", flush=True)
