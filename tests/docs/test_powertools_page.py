@@ -57,6 +57,8 @@ def test_the_old_producer_keeps_sending_and_each_order_counts_once(embedded_aws,
     send("order-2", 10)
 
     deploy_assembly(aws, assembly_of("powertools_after", tmp_path / "after"))
+    [function] = aws.lambda_.list_functions()["Functions"]
+    assert function["Environment"]["Variables"]["POWERTOOLS_TRACER_CAPTURE_RESPONSE"] == "false"
     assert total_when_the_queue_is_empty() == 12  # a duplicate that meets a running attempt would wait for its lease
     send("order-3", 100)
     send("order-2", 10)

@@ -15,8 +15,8 @@ dlq = sqs.Queue(stack, "Dlq", retention_period=cdk.Duration.days(14), enforce_ss
 queue = sqs.Queue(
     stack,
     "Queue",
-    visibility_timeout=cdk.Duration.minutes(18),
-    dead_letter_queue=sqs.DeadLetterQueue(queue=dlq, max_receive_count=60),
+    visibility_timeout=cdk.Duration.minutes(18),  # at least six times the function's timeout
+    dead_letter_queue=sqs.DeadLetterQueue(queue=dlq, max_receive_count=60),  # the library counts attempts
     enforce_ssl=True,
 )
 totals = dynamodb.TableV2(
@@ -28,9 +28,12 @@ function = lambda_.Function(
     runtime=lambda_.Runtime.PYTHON_3_13,
     code=lambda_.Code.from_asset(str(Path(__file__).parent / "orders")),
     handler="handler.handler",
-    environment={"TOTALS_TABLE": totals.table_name},
-    timeout=cdk.Duration.minutes(3),
-    memory_size=512,
+    environment={
+        "TOTALS_TABLE": totals.table_name,
+        "POWERTOOLS_TRACER_CAPTURE_RESPONSE": "false",  # or Tracer would use up a returned stream
+    },
+    timeout=cdk.Duration.minutes(3),  # the pipeline's timeout
+    memory_size=512,  # at least the pipeline's memory_size_mib
 )
 totals.grant_write_data(function)
 pipeline = ClaimCheckPipeline(
@@ -38,6 +41,7 @@ pipeline = ClaimCheckPipeline(
     "Pipeline",
     queue=queue,
     foreign=ForeignMessages(tenant_id="shop", event_type="OrderPlaced", decode="handler.decode"),
+    retry_for=cdk.Duration.minutes(9),  # as long as before: 3 receives, 3 minutes apart
 )
 pipeline.add_consumer(function, library_layer=True)
 app.synth()
