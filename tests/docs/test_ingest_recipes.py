@@ -71,6 +71,12 @@ def test_the_filter_policy_delivers_only_the_ingests_bucket_and_prefix(tmp_path)
     assert keys == ["daily reports/region=eu/d.csv"]
 
 
+def start_over(stack):
+    table = DomainTable(stack, "Rows2", partition_key="key").table  # empty, or your counters would double
+    ledger = LedgerTable(stack, "Ledger2")  # pass it to the ingest as ledger=ledger
+    return table, ledger
+
+
 def deploy_counter(aws, folder, *, factor, is_rebuilt=False):
     package = folder / "counting"
     package.mkdir(parents=True)
@@ -80,8 +86,7 @@ def deploy_counter(aws, folder, *, factor, is_rebuilt=False):
     table = DomainTable(stack, "Rows", partition_key="key").table
     ledger = None
     if is_rebuilt:
-        table = DomainTable(stack, "Rows2", partition_key="key").table
-        ledger = LedgerTable(stack, "Ledger2")
+        table, ledger = start_over(stack)
     ingest = S3Ingest(
         stack,
         "Amounts",

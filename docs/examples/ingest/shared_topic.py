@@ -26,9 +26,9 @@ ingest = S3Ingest(
     handler_package=Path(__file__).parent / "catalogue",
     handler_environment={"CATALOGUE_TABLE": table.table_name},
     bucket=bucket,
-    filters=[KeyFilter(prefix=PREFIX)],
+    filters=[KeyFilter(prefix=PREFIX)],  # no suffix, because the policy below checks none
     manage_notifications=False,
-    retention_terms=RetentionTerms(delivery=cdk.Duration.days(23)),
+    retention_terms=RetentionTerms(delivery=cdk.Duration.days(23)),  # SNS retries for that long
 )
 ingest.grant_handler_table(table, ["put", "delete"])
 undelivered = sqs.Queue(stack, "Undelivered", enforce_ssl=True, retention_period=cdk.Duration.days(14))
@@ -36,6 +36,7 @@ undelivered = sqs.Queue(stack, "Undelivered", enforce_ssl=True, retention_period
 subscription = topic.add_subscription(SqsSubscription(ingest.queue.queue, dead_letter_queue=undelivered))
 resource = subscription.node.default_child
 assert isinstance(resource, sns.CfnSubscription)
+# The ingest doesn't filter what a topic delivers. S3 URL-encodes the keys in its notifications.
 resource.filter_policy_scope = "MessageBody"
 resource.filter_policy = {
     "Records": {
