@@ -17,18 +17,18 @@ router = Router()
 
 
 def store(message: Message, name: str, content: bytes, content_type: str) -> None:
-    key = f"{message.tenant_id}/{message.message_id}/{name}"
+    key = f"{message.tenant_id}/{message.idempotency_key}/{name}"  # a retry overwrites the same object
     s3.put_object(Bucket=BUCKET, Key=key, Body=content, ContentType=content_type)
-
-
-@router.on("Pdf")
-def store_text(message: Message, _tx: Transaction) -> None:
-    store(message, "text.txt", pdf_text(message).encode(), "text/plain; charset=utf-8")
 
 
 @router.on("Photo")
 def store_thumbnail(message: Message, _tx: Transaction) -> None:
     store(message, "thumbnail.jpg", thumbnail(message), "image/jpeg")
+
+
+@router.on("Pdf")
+def store_text(message: Message, _tx: Transaction) -> None:
+    store(message, "text.txt", pdf_text(message).encode(), "text/plain; charset=utf-8")
 
 
 @router.on("Scan")

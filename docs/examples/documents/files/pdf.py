@@ -13,7 +13,7 @@ PDFIUM_LOCK = threading.Lock()  # PDFium isn't thread-safe, even with a separate
 
 
 def pdf_text(message: Message) -> str:
-    with TemporaryDirectory() as folder:
+    with TemporaryDirectory() as folder:  # Lambda keeps other temporary files between invocations
         path = message.download(Path(folder, "input.pdf"))
         try:
             with PDFIUM_LOCK, pdfium.PdfDocument(path) as pdf:

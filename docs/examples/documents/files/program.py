@@ -13,8 +13,9 @@ RENDER = [sys.executable, "-m", "pypdfium2_cli", "render", "--pages", "1", "--fo
 
 def first_page(message: Message) -> bytes:
     with TemporaryDirectory() as folder:
-        path = message.download(Path(folder, "input.pdf"))
+        path = message.download(Path(folder, "input.pdf"))  # a subprocess can't read message.open()
         command = [*RENDER, str(path), "--output", folder]
+        # The message's deadline doesn't stop a subprocess, so pass a timeout.
         result = subprocess.run(command, capture_output=True, check=False, timeout=message.remaining_seconds())
         if b"PdfiumError" in result.stderr:
             raise InvalidPayload("the PDF is damaged or needs a password")
