@@ -1,16 +1,26 @@
 """A pipeline with an upload API, and a role that can call the API."""
 
+from pathlib import Path
+
 import aws_cdk as cdk
 from aws_cdk import aws_iam as iam
 
-from claim_check_cdk import ClaimCheckPipeline, UploadApi
+from claim_check_cdk import ClaimCheckPipeline, DomainTable, UploadApi
 
 app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Uploads")
-pipeline = ClaimCheckPipeline(stack, "Pipeline")  # add your handler
+table = DomainTable(stack, "Files", partition_key="tenant", sort_key="id").table
+pipeline = ClaimCheckPipeline(
+    stack,
+    "Pipeline",
+    handler="filings.handler:handle",
+    handler_package=Path(__file__).parent / "filings",
+    handler_environment={"FILES_TABLE": table.table_name},
+)
+pipeline.grant_handler_table(table, ["put"])
 api = UploadApi(stack, "UploadApi", pipeline=pipeline)
 
 caller = iam.Role(stack, "Caller", assumed_by=iam.ServicePrincipal("ecs-tasks.amazonaws.com"))
-api.grant_invoke(caller)
+api.grant_invoke(caller)  # an IAM caller can publish for any tenant
 cdk.CfnOutput(stack, "ApiUrl", value=api.url)
 app.synth()

@@ -2,9 +2,10 @@
 
 import aws_cdk as cdk
 
-from claim_check_cdk import WebhookDelivery
+from claim_check_cdk import AlarmTopic, WebhookDelivery
 
 app = cdk.App()
 stack = cdk.Stack(app, "Shop")
-WebhookDelivery(stack, "Webhooks")
+alarms = AlarmTopic(stack, "Alarms", emails=["oncall@example.com"]).topic  # to hear of failed deliveries
+webhooks = WebhookDelivery(stack, "Webhooks", alarm_topic=alarms)
 app.synth()
