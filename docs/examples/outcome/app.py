@@ -11,7 +11,9 @@ pipeline = ClaimCheckPipeline(stack, "Pipeline", consumer_name="invoices")  # ad
 
 web = iam.Role(stack, "Web", assumed_by=iam.ServicePrincipal("ecs-tasks.amazonaws.com"))
 pipeline.grant_publish(web)
+variables = pipeline.producer_environment()  # set these in the service's environment
+
 pipeline.grant_read_state(web)
-variables = pipeline.producer_environment() | pipeline.state_environment()
+variables |= pipeline.state_environment()
 cdk.CfnOutput(stack, "WebEnvironment", value=stack.to_json_string(variables))
 app.synth()

@@ -11,12 +11,13 @@ producer = Producer.from_environment()
 states = EventStates.from_environment()
 
 
-@app.post("/invoices")
-def upload() -> dict[str, str | None]:
-    event = Event("InvoicesUploaded", tenant_id=TENANT, payload=request.get_data())
+@app.put("/invoices/<invoice_id>")
+def upload(invoice_id: str) -> dict[str, str | None]:
+    # The client chooses the ID, so it can safely repeat a request.
+    event = Event("InvoicesUploaded", tenant_id=TENANT, message_id=invoice_id, payload=request.get_data())
     published = producer.publish(event)
     state = states.get(published, wait_seconds=10)
-    return {"id": published.message_id, "status": state.status, "code": state.code}
+    return {"id": invoice_id, "status": state.status, "code": state.code}
 
 
 @app.get("/invoices/<invoice_id>")

@@ -9,14 +9,14 @@ from claim_check_cdk import ClaimCheckPipeline
 
 app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Orders")
-pipeline = ClaimCheckPipeline(stack, "Pipeline")  # add your handler
+pipeline = ClaimCheckPipeline(stack, "Pipeline", compression="gzip")  # add your handler
 function = lambda_.Function(
     stack,
     "Api",
     runtime=lambda_.Runtime.PYTHON_3_14,
     code=lambda_.Code.from_asset(str(Path(__file__).parent / "orders")),
     handler="api.handler",
-    timeout=cdk.Duration.seconds(30),
+    timeout=cdk.Duration.seconds(30),  # the default of 3 seconds leaves no time for retries
     memory_size=512,
 )
 pipeline.add_producer(function, library_layer=True)
