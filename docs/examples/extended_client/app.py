@@ -11,7 +11,7 @@ HANDLERS = Path(__file__).parents[1] / "placeholder" / "invoices"
 
 app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Orders")
-old_payloads = ExtendedClientBucket(stack, "OldPayloads")
+old_payloads = ExtendedClientBucket(stack, "OldPayloads")  # a PayloadBucket doesn't suit these clients
 pipeline = ClaimCheckPipeline(
     stack,
     "Orders",
@@ -21,7 +21,7 @@ pipeline = ClaimCheckPipeline(
         tenant_id="t-1",
         event_type="OrderPlaced",
         buckets=[old_payloads],
-        allow_unverified=True,
+        allow_unverified=True,  # their messages have neither an ID nor a hash
     ),
 )
 old_sender = iam.Role(stack, "OldSender", assumed_by=iam.ServicePrincipal("ecs-tasks.amazonaws.com"))

@@ -17,9 +17,10 @@ pipeline = ClaimCheckPipeline(
     handler_package=Path(__file__).parent / "exports",
     foreign=ForeignMessages(
         buckets=[s3.Bucket.from_bucket_name(stack, "Theirs", "billing-exports")],
-        prefix="exports/{tenant}/",
+        prefix="exports/{tenant}/",  # a message can read only its own tenant's objects
         decode="exports.decoder:decode",  # only needed for a custom format
     ),
 )
-pipeline.queue.grant_publish(iam.Role.from_role_name(stack, "Producer", "billing"))
+# If other stacks import this role too, use a different construct ID in each, or one policy can replace another.
+pipeline.queue.grant_publish(iam.Role.from_role_name(stack, "ExportsProducer", "billing"))
 app.synth()

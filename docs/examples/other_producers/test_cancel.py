@@ -3,13 +3,14 @@
 from claim_check import Message, Table, Transaction
 from claim_check.testing import run
 
-CANCELLATIONS = Table("cancellations", partition_key="order")
+CANCELLATIONS = Table("cancellations", partition_key="pk")
 
 
 def cancel(message: Message, tx: Transaction) -> None:
-    tx.put(CANCELLATIONS, {"order": message.attributes["subject"]})
+    order = message.attributes["subject"]
+    tx.put(CANCELLATIONS, {"pk": f"{message.tenant_id}#{order}"})
 
 
 def test_the_order_is_the_subject() -> None:
-    result = run(cancel, attributes={"subject": "order-7"})
-    assert result.rows("cancellations") == [{"order": "order-7"}]
+    result = run(cancel, tenant_id="acme", attributes={"subject": "order-7"})
+    assert result.rows("cancellations") == [{"pk": "acme#order-7"}]

@@ -12,10 +12,10 @@ payloads = PayloadStore(os.environ["BUCKET"])
 
 
 @app.task
-def count_lines(claim: str) -> int:
-    with payloads.open(Claim.from_json(claim)) as stream:
+def count_lines(claim: str, tenant: str) -> int:
+    with payloads.open(Claim.from_json(claim), tenant_id=tenant) as stream:
         return sum(1 for _ in stream.open_text())
 
 
-def count_later(file: Path) -> str:
-    return count_lines.delay(payloads.put(file).to_json()).id
+def count_later(file: Path, tenant: str) -> str:
+    return count_lines.delay(payloads.put(file, tenant_id=tenant).to_json(), tenant).id

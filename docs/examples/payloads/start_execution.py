@@ -16,6 +16,7 @@ def handle(message: Message, tx: Transaction) -> None:  # noqa: ARG001 - it writ
     client.invoke(
         FunctionName=os.environ["DURABLE_FUNCTION"],  # the ARN of a version or an alias
         InvocationType="Event",
+        # On a repeat, Lambda returns the execution that already has this name.
         DurableExecutionName=hashlib.sha256(message.effect_token.encode()).hexdigest(),
         Payload=json.dumps({"claim": message.payload.to_json()}),
     )

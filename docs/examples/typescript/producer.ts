@@ -1,4 +1,14 @@
-/** Publishes events to a claim check pipeline. docs/reference/messages.md specifies what it writes. */
+/**
+ * Publishes events to a claim check pipeline. docs/reference/messages.md specifies what it writes. An event is
+ * processed once, even if a Python producer also publishes the same bytes under its ID.
+ *
+ * It sends one event at a time to a queue, with a payload of up to 5 GiB. It doesn't support batches, topics, event
+ * buses, `domainRef`, custom attributes, or buckets whose policy requires encryption headers.
+ *
+ * A request is retried after about 20 seconds of silence. If every attempt times out, `publish` rejects with a
+ * `TimeoutError`, which can take five minutes. A slow upload has no time limit. Clients that you pass to the
+ * constructor keep their own settings.
+ */
 
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";

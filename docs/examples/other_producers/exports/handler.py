@@ -4,6 +4,6 @@ from claim_check import Message, Transaction
 
 
 def handle(message: Message, _tx: Transaction) -> None:
-    """Count the lines of an export."""
     lines = sum(1 for _ in message.open())
-    print(f"{message.tenant_id} {message.message_id}: {lines} lines")
+    # These two identify an event in every format. Two CloudEvent sources can share a message_id.
+    print(f"{message.tenant_id} {message.idempotency_key}: {lines} lines")
