@@ -58,7 +58,7 @@ PAYMENT_ROUNDS: Final = 2
 
 _BUCKET: Final = SETTINGS["CLAIM_CHECK_BUCKET"]
 _ORDERS: Final = Table("orders", "id")
-_COPY: Final = "COPY sale (id, sold_on, price, quantity, note) FROM STDIN"
+_COPY: Final = "COPY sale (tenant, id, sold_on, price, quantity, note) FROM STDIN"
 _TOPIC: Final = Topic(Section.LARGE_PAYLOADS, "`tx.load` vs. a plain loop", "Plain loop")
 _METHOD: Final = (
     "This library runs the handlers from the [guide to large loads](guides/large-loads.md), which verify and validate "
@@ -171,7 +171,7 @@ def postgres_seconds(path: str, url: str) -> list[float]:
     """Return the best time to load the file into PostgreSQL with `tx.load`, and with plain psycopg."""
     migrate(database(url))
     database(url).execute(
-        b"CREATE TABLE sale (id text PRIMARY KEY, sold_on date, price numeric, quantity int, note text)"
+        b"CREATE TABLE sale (tenant text, id text PRIMARY KEY, sold_on date, price numeric, quantity int, note text)"
     )
     database(url).execute(b"CREATE TABLE loaded_file (tenant text, id text, rows int)")
     s3 = boto3.client("s3")
@@ -183,7 +183,8 @@ def postgres_seconds(path: str, url: str) -> list[float]:
             with connection.transaction(), connection.cursor().copy(_COPY) as copy:
                 for row in batch:
                     sold_on = date.fromisoformat(row["sold_on"])
-                    copy.write_row((row["id"], sold_on, Decimal(row["price"]), int(row["quantity"]), row["note"]))
+                    price = Decimal(row["price"])
+                    copy.write_row(("acme", row["id"], sold_on, price, int(row["quantity"]), row["note"]))
 
     def check_and_empty() -> None:
         inserted = database(url).execute(b"SELECT count(*) FROM sale")

@@ -32,7 +32,7 @@ OPEN_TRANSACTIONS = b"""
 def world(database, monkeypatch):
     """A pipeline that notes, for each read from S3, how many transactions are open."""
     database.execute(b"DROP TABLE IF EXISTS sale")
-    database.execute(b"CREATE TABLE sale (article text, cents bigint)")
+    database.execute(b"CREATE TABLE sale (article text, cents bigint, tenant text)")
     database.execute(b"DELETE FROM claim_check.inbox")
     made = Fakes()
     made.open_transactions = set()
@@ -65,7 +65,7 @@ def insert_each(message, tx):
 
 
 def copy(message, tx):
-    with tx.connection.cursor().copy("COPY sale FROM STDIN (FORMAT csv, HEADER)") as rows:
+    with tx.connection.cursor().copy("COPY sale (article, cents) FROM STDIN (FORMAT csv, HEADER)") as rows:
         for line in message.open():
             rows.write(line)
 
@@ -86,7 +86,7 @@ def start_late(message, tx):
         rows.append(line)
         if len(rows) == LARGE * 4 // 5:
             tx.connection.execute("DELETE FROM sale")
-    with tx.connection.cursor().copy("COPY sale FROM STDIN (FORMAT csv, HEADER)") as copied:
+    with tx.connection.cursor().copy("COPY sale (article, cents) FROM STDIN (FORMAT csv, HEADER)") as copied:
         copied.write("".join(rows))
 
 
@@ -174,4 +174,6 @@ def test_a_wait_for_a_path_cannot_deadlock_on_a_row_or_a_session(database, tmp_p
             pool = stack.enter_context(closing(postgres.database(url)))
         consumer = pipeline.consumer(handle, table=PostgresInbox(pool), concurrency=6)
         assert pipeline.deliver(consumer, remaining=600) == []
-    assert dict(list(database.execute(b"SELECT * FROM sale"))) == {"total": 6} | {str(n): n for n in range(6)}
+    assert dict(list(database.execute(b"SELECT article, cents FROM sale"))) == {"total": 6} | {
+        str(n): n for n in range(6)
+    }

@@ -14,6 +14,6 @@ class Sale:
 
 def handle(message: Message, tx: Transaction) -> None:
     sales = message.rows(Sale)
-    with tx.connection.cursor().copy("COPY sale (article, cents) FROM STDIN") as copy:
+    with tx.connection.cursor().copy("COPY sale (tenant, article, cents) FROM STDIN") as copy:
         for sale in sales:
-            copy.write_row([sale.article, sale.cents])
+            copy.write_row([message.tenant_id, sale.article, sale.cents])

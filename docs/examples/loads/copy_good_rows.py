@@ -18,7 +18,7 @@ File = tuple[str, str]
 
 def handle(message: Message, tx: Transaction) -> None:
     file = (message.tenant_id, message.message_id)
-    tx.load(enumerate(message.rows(), start=1), partial(save, file))  # filter here, not in save
+    tx.load(enumerate(message.rows(), start=1), partial(save, file))  # put any filter here, not in save
 
 
 def save(file: File, rows: list[tuple[int, dict[str, str]]], tx: Transaction) -> None:

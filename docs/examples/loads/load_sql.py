@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
+from functools import partial
 
 from claim_check import FileFormat, Message
 from claim_check.sql import Transaction
@@ -19,12 +20,13 @@ class Sale:
     note: str
 
 
-def save(sales: list[Sale], tx: Transaction) -> None:
-    with tx.connection.cursor().copy("COPY sale (id, sold_on, price, quantity, note) FROM STDIN") as copy:
+def save(tenant: str, sales: list[Sale], tx: Transaction) -> None:
+    with tx.connection.cursor().copy("COPY sale (tenant, id, sold_on, price, quantity, note) FROM STDIN") as copy:
         for sale in sales:
-            copy.write_row((sale.id, sale.sold_on, sale.price, sale.quantity, sale.note))
+            copy.write_row((tenant, sale.id, sale.sold_on, sale.price, sale.quantity, sale.note))
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    count = tx.load(message.rows(Sale, format=SALES), save)
+    count = tx.load(message.rows(Sale, format=SALES), partial(save, message.tenant_id))
+    # Readers see each batch when it commits. This row tells them that the file is complete.
     tx.connection.execute("INSERT INTO loaded_file VALUES (%s, %s, %s)", [message.tenant_id, message.message_id, count])
