@@ -29,7 +29,7 @@ cluster = rds.DatabaseCluster(
     vpc=vpc,
     vpc_subnets=ec2.SubnetSelection(subnet_type=ec2.SubnetType.PRIVATE_ISOLATED),
 )
-store = PostgresStore(cluster)
+store = PostgresStore(cluster)  # each deployment of this stack needs its own database
 PostgresMigration(stack, "Migration", store=store)
 ClaimCheckPipeline(
     stack,

@@ -1,0 +1,24 @@
+"""Handlers that use a savepoint, and change the settings of their transaction."""
+
+from contextlib import suppress
+from operator import itemgetter
+
+from psycopg import IsolationLevel
+from psycopg.errors import UniqueViolation
+
+from claim_check import Message
+from claim_check.sql import Transaction
+
+
+def save_payments(message: Message, tx: Transaction) -> None:
+    for payment in sorted(message.json(), key=itemgetter("id")):
+        row = [message.tenant_id, payment["id"], payment["cents"]]
+        with suppress(UniqueViolation), tx.connection.transaction():  # a savepoint for this row alone
+            tx.connection.execute("INSERT INTO payment (tenant, id, cents) VALUES (%s, %s, %s)", row)
+
+
+def save_strictly(message: Message, tx: Transaction) -> None:
+    tx.connection.isolation_level = IsolationLevel.SERIALIZABLE  # in a load, set this in apply
+    tx.connection.execute("SET LOCAL statement_timeout = '30s'")
+    tx.connection.execute("SELECT set_config('app.tenant', %s, true)", [message.tenant_id])  # true: until the commit
+    save_payments(message, tx)

@@ -1,0 +1,1 @@
+CREATE TABLE upload (tenant text, id text, bytes bigint, PRIMARY KEY (tenant, id));
