@@ -31,7 +31,7 @@ pytestmark = pytest.mark.integration
 
 @pytest.fixture(scope="module", autouse=True)
 def orders(database: Database) -> None:
-    database.execute(b"CREATE TABLE orders (id text PRIMARY KEY, position bigserial)")
+    database.execute(b"CREATE TABLE orders (id text PRIMARY KEY, position bigserial, tenant text)")
 
 
 @pytest.fixture
@@ -55,9 +55,9 @@ def test_an_order_and_its_message_are_committed_together_or_not_at_all(world: Sq
 def test_the_application_can_pass_its_own_connection(world: SqlWorld) -> None:
     place, outbox = load("outbox/place_sql.py").place, world.outbox()
     with world.connection(row_factory=dict_row, autocommit=True) as connection:
-        place(outbox, connection, "o-1")
+        place(outbox, connection, "shop-1", "o-1")
         with pytest.raises(AlreadyStaged):
-            place(outbox, connection, "o-1")
+            place(outbox, connection, "shop-1", "o-1")
         with pytest.raises(ValueError, match="the connection has no transaction"):
             outbox.stage(event_of("o-2"), connection)
     world.relay().run(remaining_seconds=60)
@@ -68,7 +68,7 @@ def test_the_example_commits_when_an_earlier_query_began_the_transaction(world: 
     place = load("outbox/place_sql.py").place
     with world.connection() as connection:
         connection.execute("SELECT count(*) FROM orders")
-        place(world.outbox(), connection, "o-1")
+        place(world.outbox(), connection, "shop-1", "o-1")
     assert (world.orders(), world.states()) == (["o-1"], ["PENDING"])
 
 

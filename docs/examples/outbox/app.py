@@ -23,7 +23,7 @@ outbox = Outbox(stack, "Outbox", destinations={"invoices": invoices}, before_sen
 shop = ClaimCheckFunction(
     stack,
     "PlaceOrder",
-    handler="invoices.handler.handle",  # replace with your Lambda entry point, which calls `place`
+    handler="invoices.handler.handle",  # replace with your Lambda entry point, which calls `place_order`
     handler_package=HANDLERS,
     environment={**outbox.stage_environment(), "ORDERS_TABLE": orders.table.table_name},
 )

@@ -1,28 +1,33 @@
 """Commit an order together with its message."""
 
+import os
+from functools import cache
+
 from claim_check import AlreadyStaged, Condition, Conflict, Event, Table
 from claim_check.outbox import Outbox
 
 
-def place(outbox: Outbox, orders: Table, order_id: str, lines: list[str]) -> str:
-    """Place an order. Placing it again is safe."""
+@cache
+def outbox() -> Outbox:  # a function, so that a test can replace it
+    return Outbox.from_environment()
+
+
+def place_order(tenant: str, order_id: str, lines: list[str]) -> str:
+    orders = Table(os.environ["ORDERS_TABLE"], partition_key="pk")
     event = Event.json(
-        {"orderId": order_id, "lines": lines},
-        tenant_id="shop-1",
+        {"orderId": order_id, "lines": lines},  # no timestamp, because a repeat must have the same content
+        tenant_id=tenant,
         event_type="OrderPlaced",
-        message_id=f"OrderPlaced-{order_id}",  # the same on every attempt
-        group_id=order_id,
+        message_id=f"OrderPlaced-{order_id}",  # from the request, so it's the same on every attempt
+        group_id=order_id,  # for a FIFO destination
     )
     try:
-        with outbox.transaction() as tx:
-            staged = outbox.stage(event, tx)
-            tx.put(
-                orders,
-                {"pk": order_id, "lines": lines, "sha256": staged.payload.sha256},
-                condition=Condition(expression="attribute_not_exists(pk)"),
-            )
+        with outbox().transaction() as tx:
+            outbox().stage(event, tx)
+            is_new = Condition(expression="attribute_not_exists(pk)")
+            tx.put(orders, {"pk": f"{tenant}#{order_id}", "lines": lines}, condition=is_new)
     except AlreadyStaged:
         return "placed before"
     except Conflict:
-        return "another order has this id"
+        return "another order has this ID"
     return "placed"

@@ -7,13 +7,13 @@ from claim_check import Event
 from claim_check.outbox import Outbox
 
 
-def place(outbox: Outbox, order: Model, request_id: str) -> None:
+def place(outbox: Outbox, tenant: str, order: Model, request_id: str) -> None:
     """Place an order. A repeated request rolls back and raises AlreadyStaged, or Conflict if order.pk differs."""
     with transaction.atomic():
         order.save()  # save first, so that the database assigns order.pk
         event = Event.json(
             {"orderId": order.pk},
-            tenant_id="shop-1",
+            tenant_id=tenant,
             event_type="OrderPlaced",
             message_id=request_id,  # the same on every attempt, unlike order.pk
         )

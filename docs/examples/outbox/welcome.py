@@ -18,7 +18,7 @@ def outbox() -> Outbox:
 def welcome(tenant: str, customer: str, tx: Transaction) -> None:
     event = Event.json({"id": customer}, event_type="Welcomed", tenant_id=tenant, message_id=f"Welcomed-{customer}")
     key = {"id": f"{tenant}#{customer}"}
-    if tx.get(WELCOMED, key) is None:
+    if tx.get(WELCOMED, key) is None:  # your own row also stops a rerun, and a repeat months later
         tx.put(WELCOMED, key)
         with suppress(AlreadyStaged):
             outbox().stage(event, tx)

@@ -16,6 +16,7 @@ def handle(message: Message, tx: Transaction) -> None:
     event = Event(
         "TextExtracted",
         tenant_id=message.tenant_id,
+        # To stage several events for one message, give each its own ID and key.
         message_id=message.message_id,
         idempotency_key=message.idempotency_key,  # so that erasing the scan erases its text
         payload=text,
