@@ -12,7 +12,7 @@ from pathlib import Path
 
 import aws_cdk as cdk
 import pytest
-from aws_cdk.assertions import Template
+from aws_cdk.assertions import Match, Template
 
 from claim_check import testing
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue
@@ -28,10 +28,15 @@ def test_the_readme_template_test_passes() -> None:
     load("readme/test_template.py").test_payloads_outlive_their_messages()
 
 
-def test_the_example_handles_one_message_in_an_app_without_the_flag(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_example_handles_one_message_outlasts_an_outage_and_notifies(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cdk, "App", partial(cdk.App, context={"aws:cdk:bundling-stacks": []}))
     pipeline = runpy.run_path(str(EXAMPLES / "readme" / "app.py"))["pipeline"]
     assert pipeline.consumer_environment()["CLAIM_CHECK_ONE_MESSAGE"] == "true"
+    assert pipeline.consumer_environment()["CLAIM_CHECK_RETRY_FOR_SECONDS"] == "900"
+    template = Template.from_stack(cdk.Stack.of(pipeline))
+    silent = template.find_resources("AWS::CloudWatch::Alarm", {"Properties": {"AlarmActions": Match.absent()}})
+    assert [name[:-8] for name in silent] == ["PipelineAlarmsRedriveRunning"]
+    template.has_resource_properties("AWS::SNS::Subscription", {"Protocol": "email"})
 
 
 def test_the_readme_gives_the_correct_number_of_days_for_the_default_payload_retention() -> None:
@@ -40,11 +45,11 @@ def test_the_readme_gives_the_correct_number_of_days_for_the_default_payload_ret
     assert re.findall(r"With the defaults, .*?\*\*(\d+) days\*\*", TEXT) == [days]
 
 
-def test_the_fifo_argument_creates_fifo_queues() -> None:
+def test_the_fifo_argument_creates_a_fifo_queue_and_its_dlq() -> None:
     (argument,) = re.findall(r"Pass `fifo=(.*?)`", TEXT)
     stack = cdk.Stack(cdk.App(context={"aws:cdk:bundling-stacks": []}), "Sales")
     ClaimCheckPipeline(stack, "Pipeline", fifo=eval(argument, {"FifoOptions": FifoOptions}))  # noqa: S307 - our own page
-    Template.from_stack(stack).all_resources_properties("AWS::SQS::Queue", {"FifoQueue": True})
+    Template.from_stack(stack).resource_properties_count_is("AWS::SQS::Queue", {"FifoQueue": True}, 2)
 
 
 def test_the_pipeline_creates_no_queue_when_the_fork_page_passes_a_custom_queue_construct(

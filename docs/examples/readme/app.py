@@ -4,7 +4,7 @@ from pathlib import Path
 
 import aws_cdk as cdk
 
-from claim_check_cdk import ClaimCheckPipeline, DomainTable
+from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, DomainTable
 
 app = cdk.App()
 stack = cdk.Stack(app, "Sales")
@@ -16,6 +16,8 @@ pipeline = ClaimCheckPipeline(
     handler="sales.handler:handle",
     handler_package=Path(__file__).parent / "sales",
     handler_environment={"TOTALS_TABLE": totals.table_name},
+    retry_for=cdk.Duration.minutes(15),  # outlasts an outage
+    alarm_topic=AlarmTopic(stack, "Alarms", emails=["oncall@example.com"]).topic,
 )
 pipeline.grant_handler_table(totals, ["update"])
 app.synth()
