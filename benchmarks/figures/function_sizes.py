@@ -215,7 +215,7 @@ def _compressed(path: Path) -> _Object:
 def _one_message_method(busy_share: float, fifo: Row) -> str:
     fifo_rate = 1 / (fifo.ours / 1000 + SQS_SECONDS)
     return (
-        "This is the mode of the [`claim-check:one-message` flag](guides/handlers.md#one-message-or-threads), which "
+        "This is the mode of the [`claim-check:one-message` flag](guides/threads.md#one-message-or-threads), which "
         "new projects have. The other side uses the batch and idempotency utilities of Powertools for AWS Lambda, also "
         "with a batch size of 1. A small message holds 1 KiB of JSON. The other payloads are in S3, which responds in "
         f"{S3_SECONDS * 1000:g} ms and transfers {CONNECTION_BYTES_PER_SECOND / 1e6:g} MB/s on each connection. For "
