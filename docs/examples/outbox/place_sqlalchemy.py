@@ -8,6 +8,7 @@ from claim_check.outbox import Outbox
 
 
 def place(outbox: Outbox, session: Session, order: object, event: Event) -> None:
+    # Take the event's message_id from the request, so that a repeat raises AlreadyStaged.
     outbox.stage(event, session)
     session.add(order)
     session.commit()
