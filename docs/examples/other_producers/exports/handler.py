@@ -5,5 +5,5 @@ from claim_check import Message, Transaction
 
 def handle(message: Message, _tx: Transaction) -> None:
     lines = sum(1 for _ in message.open())
-    # These two identify an event in every format. Two CloudEvent sources can share a message_id.
+    # Key your rows by these two values, because two CloudEvent sources can share a message_id.
     print(f"{message.tenant_id} {message.idempotency_key}: {lines} lines")
