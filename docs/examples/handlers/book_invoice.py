@@ -2,9 +2,6 @@
 
 from claim_check import ConsumeError, Message, PermanentError, Table, Transaction
 
-INVOICES = Table("invoices", partition_key="tenant", sort_key="number")
-CUSTOMERS = Table("customers", partition_key="tenant", sort_key="customer")
-
 
 class DuplicateInvoice(PermanentError):
     """The message is dead-lettered immediately."""
@@ -16,6 +13,10 @@ class CustomerUnknown(ConsumeError):
     """The message is retried, then dead-lettered."""
 
     code = "CustomerUnknown"
+
+
+INVOICES = Table("invoices", partition_key="tenant", sort_key="number")
+CUSTOMERS = Table("customers", partition_key="tenant", sort_key="customer")
 
 
 def handle(message: Message, tx: Transaction) -> None:

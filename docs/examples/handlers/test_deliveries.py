@@ -25,7 +25,7 @@ def test_a_duplicate() -> None:
 def keep_newest(message: Message, tx: Transaction) -> None:
     key, version = {"tenant": message.tenant_id}, message.json()["version"]
     plan = tx.get(PLANS, key)  # in a test, this finds what earlier events have put
-    if plan is None or plan["version"] < version:
+    if plan is None or version >= plan["version"]:
         tx.put(PLANS, {**key, "version": version})
 
 

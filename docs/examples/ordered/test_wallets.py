@@ -3,6 +3,7 @@
 import os
 from unittest.mock import patch
 
+from wallets import blocking
 from wallets.handler import handle
 
 from claim_check import Event
@@ -38,3 +39,14 @@ def test_the_group_continues_after_a_dead_letter() -> None:
 def test_each_tenant_has_its_own_account_and_a_duplicate_is_skipped() -> None:
     deposits = [entry(tenant, "a-1", "deposit-1", 1000) for tenant in ("acme", "globex", "acme")]
     assert [row["balance"] for row in run_batch(handle, deposits).rows("accounts")] == [1000, 1000]
+
+
+@patch.dict(os.environ, ACCOUNTS_TABLE="accounts")
+def test_without_a_dlq_a_declined_withdrawal_is_recorded_for_its_tenant() -> None:
+    result = run_batch(blocking.handle, [*ENTRIES, entry("globex", "a-1", "withdrawal-1", -1)], crashes=1)
+    assert not result.dead_letters
+    assert {row.pop("pk"): row for row in result.rows("accounts")} == {
+        "acme#a-1": {"balance": 700},
+        "acme#a-1#declined#withdrawal-1": {"cents": -5000},
+        "globex#a-1#declined#withdrawal-1": {"cents": -1},
+    }
