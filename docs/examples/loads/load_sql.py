@@ -29,4 +29,5 @@ def save(tenant: str, sales: list[Sale], tx: Transaction) -> None:
 def handle(message: Message, tx: Transaction) -> None:
     count = tx.load(message.rows(Sale, format=SALES), partial(save, message.tenant_id))
     # Readers see each batch when it commits. This row tells them that the file is complete.
-    tx.connection.execute("INSERT INTO loaded_file VALUES (%s, %s, %s)", [message.tenant_id, message.message_id, count])
+    loaded = [message.tenant_id, message.idempotency_key, count]
+    tx.connection.execute("INSERT INTO loaded_file VALUES (%s, %s, %s)", loaded)
