@@ -192,5 +192,5 @@ def check_size(size: int, max_bytes: int) -> None:
             "payload",
             f"{size} bytes",
             limit=f"up to {max_bytes} bytes",
-            fix="raise max_payload_bytes on the producer and its consumers, or split the payload",
+            fix="raise max_payload on each pipeline, and max_payload_bytes on the producer, or split the payload",
         )
