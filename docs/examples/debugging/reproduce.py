@@ -7,7 +7,7 @@ ORDERS = Table("orders", partition_key="pk")
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    tx.put(ORDERS, {"pk": f"{message.tenant_id}#{message.message_id}", "price": message.json()["price"]})
+    tx.put(ORDERS, {"pk": f"{message.tenant_id}#{message.idempotency_key}", "price": message.json()["price"]})
 
 
 def test_the_order_that_failed() -> None:

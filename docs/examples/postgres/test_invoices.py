@@ -12,7 +12,7 @@ DATABASE = os.environ.get("TEST_DATABASE", "postgresql://localhost/test")
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    row = [message.tenant_id, message.message_id, len(message.read())]
+    row = [message.tenant_id, message.idempotency_key, len(message.read())]
     tx.connection.execute("INSERT INTO invoice (tenant, id, size) VALUES (%s, %s, %s)", row)
 
 
