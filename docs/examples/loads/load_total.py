@@ -13,6 +13,10 @@ class Order:
     id: str
     cents: int
 
+    def __post_init__(self) -> None:
+        if not self.id:  # or all such orders would count as one
+            raise ValueError("the order has no ID")
+
 
 def handle(message: Message, tx: Transaction) -> None:
     def save(orders: list[Order], tx: Transaction) -> None:
