@@ -23,7 +23,7 @@ def handle(message: Message, tx: Transaction) -> None:
         cents = 0
         for order in orders:
             key = {"id": f"{message.tenant_id}#{order.id}"}
-            if tx.get(ORDERS, key) is None:  # grant ["get", "put"]
+            if tx.get(ORDERS, key) is None:  # the first amount wins; grant ["get", "put"]
                 tx.put(ORDERS, {**key, "cents": order.cents})
                 cents += order.cents
         tx.update(TOTALS, {"tenant": message.tenant_id}, "ADD cents :cents", values={":cents": cents})
