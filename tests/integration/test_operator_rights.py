@@ -101,7 +101,7 @@ def test_operator_grant_allows_reading_inbox_rows(looked: Looked) -> None:
 
 
 def test_rerun_grant_allows_finding_and_reopening_completed_rows(looked: Looked) -> None:
-    row = row_of("COMPLETED", key="orders#t-1#1", consumer="orders")
+    row = row_of("COMPLETED", key=f"orders#t-1#{'1' * 32}", consumer="orders")
     looked.aws.dynamodb.put_item(TableName=looked.table, Item=to_dynamodb(inbox_item(row)))
     allowed = Looked(looked.aws, looked.table, "rerun").reader
     assert list(allowed.completed_rows("orders", after=0.0, before=row.updated_at + 1)) == [row]
