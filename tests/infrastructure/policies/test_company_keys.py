@@ -202,6 +202,7 @@ def key_from_a_template(stack):
 def test_a_wrapped_cfn_key_is_granted_before_polling_starts(build):
     stack = new_stack(**STRICT)
     build(stack, key_from_a_template(stack))
+    cdk.RemovalPolicies.of(stack.node.find_child("Key")).retain()  # a CfnKey is deleted by default
     assert rules_of(stack) == set()
     template = Template.from_stack(stack)
     decrypting = {
