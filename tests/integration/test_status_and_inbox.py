@@ -126,7 +126,7 @@ def test_status_lists_the_old_name_of_a_renamed_consumer(documents: Deployment, 
     """Also if the inbox of another consumer cannot be read."""
     inbox = DynamoDbInbox(documents.aws.dynamodb, table := create_table(documents.clients))
     for name in ("before", documents.consumer.consumer):
-        inbox.replace(row_of("COMPLETED", key=f"{name}#t-1#1", consumer=name), guard=None)
+        inbox.replace(row_of("COMPLETED", key=f"{name}#t-1#{'1' * 32}", consumer=name), guard=None)
     with configured(documents, inbox_table=table), configured(wallet, inbox_table="postgresql://127.0.0.1:1/stopped"):
         found = json.loads(run(documents, "status", "--json")[1])
     notes = {one["about"] for one in found["findings"] if "was renamed" in one["what"]}
