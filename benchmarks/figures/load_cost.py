@@ -78,14 +78,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
     share.
     """
     stand.say(f"loading {FILES} files at once")
-    handle = example("test_load_orders.py")["handle"]
-
-    def with_a_shared_total(message: Message, tx: Transaction) -> None:
-        message.message_id = "all"
-        handle(message, tx)
-
-    own = _load(handle)
-    shared = _load(with_a_shared_total)
+    own, shared = map(_load, handlers())
     if not shared.canceled:
         raise BenchmarkError("the stand-in canceled no transaction, although all files share one total")
     how = (
@@ -100,6 +93,17 @@ def measure(stand: Stand) -> Iterator[Figure]:
         Row("Write units per row, with a running total for each file", Unit.COUNT, units),
         Row("Write units per row, with one total shared by all files", Unit.COUNT, shared.units / (FILES * ROWS)),
     )
+
+
+def handlers() -> tuple[Handler, Handler]:
+    """Return the guide's handler, and a version of it whose files all add to one total."""
+    handle = example("test_load_orders.py")["handle"]
+
+    def with_a_shared_total(message: Message, tx: Transaction) -> None:
+        message.idempotency_key = "all"
+        handle(message, tx)
+
+    return handle, with_a_shared_total
 
 
 def _load(handler: Handler) -> _BilledInbox:

@@ -23,12 +23,14 @@ from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.messages.delivery import OutgoingMessage
+from claim_check.object_keys import id_hash
 from claim_check.outbox.items import outbox_item
 from claim_check.outbox.relay import PARALLEL, Relay
 from claim_check.outbox.rows import BATCH, OutboxRow
 from claim_check.outbox.sweep import Sweep
 from claim_check.settings import Destination, ProducerSettings, RelaySettings
 from claim_check.sql import PostgresOutbox
+from claim_check.tables import outbox_key
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
@@ -98,11 +100,19 @@ def rates(url: str) -> dict[str, float]:
             rounds.append(_rate(relay, EVENTS))
         measured[kind] = max(rounds)
 
-    store = DynamoDbOutbox(cast("Any", _FarTable()), "outbox")
-    keys = [f"{large_tables.DESTINATION}#t-1#{number}" for number in range(BATCH)]
+    store, keys = pending_in_dynamodb()
     for name, parallel in {"DynamoDB": PARALLEL, "DynamoDB in turn": 1}.items():
         measured[name] = _rate(Relay(store, queue, _settings("outbox", fifo=False), parallel=parallel), BATCH, keys)
     return measured
+
+
+def pending_in_dynamodb() -> tuple[DynamoDbOutbox, list[str]]:
+    """Return an outbox on a fake DynamoDB table, and the keys of one stream batch of its pending rows."""
+    keys = [
+        outbox_key(destination=large_tables.DESTINATION, tenant_id=large_tables.TENANT, id_hash=id_hash(str(number)))
+        for number in range(BATCH)
+    ]
+    return DynamoDbOutbox(cast("Any", _FarTable()), "outbox"), keys
 
 
 def _rate(relay: Relay, events: int, keys: list[str] | None = None) -> float:
