@@ -27,6 +27,7 @@ class Command:
         self.archive_buckets: list[str | None] = []
         self.stderr = ""
         monkeypatch.setattr(DeadLetterQueue, "of", self._dlq)
+        monkeypatch.chdir(folder)  # `delete` saves its backup in the working directory
 
     def _dlq(self, _settings: ConsumerSettings, *, url: str | None, archive_bucket: str | None) -> DeadLetterQueue:
         assert url == self.world.dlq_url
