@@ -14,4 +14,5 @@ def test_files_share_a_total_only_in_the_second_handler_of_the_load_cost():
 
 def test_the_outbox_recognizes_each_row_of_the_fake_table():
     store, keys = outbox.pending_in_dynamodb()
-    assert sorted(store.rows(keys)) == sorted(keys) != []
+    assert keys
+    assert sorted(store.rows(keys)) == sorted(keys)
