@@ -19,6 +19,10 @@ _WITHOUT_SLOW_TESTS = (_FIRST_HALF, "not slow and not integration")
 _MARK_OF_A_SLOW_FILE = re.compile(r"^pytestmark = .*\bpytest\.mark\.(slow|medium)(?![\w(])", re.MULTILINE)
 
 
+def selects_only_quick_tests(config: pytest.Config) -> bool:
+    return config.option.markexpr in _WITHOUT_SLOW_TESTS
+
+
 def _has_only_slow_tests(path: Path) -> bool:
     if path.parent.name == "tests" and path.name in SLOW_FOLDERS:
         return True
@@ -32,7 +36,7 @@ class Halves:
         self._cases: Counter[str] = Counter()
 
     def pytest_ignore_collect(self, collection_path: Path, config: pytest.Config) -> bool | None:
-        if config.option.markexpr in _WITHOUT_SLOW_TESTS and _has_only_slow_tests(collection_path):
+        if selects_only_quick_tests(config) and _has_only_slow_tests(collection_path):
             return True
         return None  # False would overrule --ignore
 

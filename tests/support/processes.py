@@ -1,7 +1,7 @@
 """Chooses how many processes run the tests, unless ``TEST_PROCESSES`` says so.
 
-Each process has its own emulator, and runs whole files. Many tests wait for a queue, so it pays to have more processes
-than cores.
+Each process has its own emulator, and runs whole files. Tests wait for queues, so it pays to have more processes than
+cores. The quick tests wait little, and a second extra process would only repeat the imports and start more servers.
 """
 
 import os
@@ -23,6 +23,7 @@ def usable_memory(cgroup: Path = Path("/sys/fs/cgroup")) -> int:
     return memory
 
 
-def processes_for(cores: int, memory: int) -> int:
+def processes_for(cores: int, memory: int, *, only_quick_tests: bool) -> int:
     fit_in_memory = int((memory - _MEMORY_FOR_MYPY) / _MEMORY_PER_PROCESS)
-    return max(1, min(cores + 2, fit_in_memory))
+    extra = 1 if only_quick_tests else 2
+    return max(1, min(cores + extra, fit_in_memory))
