@@ -7,7 +7,7 @@ from tests.support.outbox_traffic import TIMEOUT, Traffic
 from tests.support.outbox_world import OutboxWorld
 from tests.support.sql_outbox_world import SqlWorld
 
-pytestmark = pytest.mark.medium(keep_every=4)
+pytestmark = pytest.mark.medium
 
 
 @pytest.fixture(params=[False, True], ids=["standard", "fifo"])

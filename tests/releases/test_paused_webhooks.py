@@ -11,6 +11,8 @@ from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.serial_executor import HereAndNow
 from tests.support.webhook_world import Deliveries
 
+pytestmark = pytest.mark.medium
+
 HOUR = 3600
 MAX_RECEIVE_COUNT = 1000
 """That of the queue of a `WebhookDelivery`."""

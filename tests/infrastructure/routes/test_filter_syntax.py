@@ -11,6 +11,8 @@ from aws_cdk.assertions import Template
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError
 from tests.support.templates import make_stack, only
 
+pytestmark = pytest.mark.slow
+
 both = pytest.mark.parametrize("kind", [sns.Topic, events.EventBus], ids=["topic", "bus"])
 EU = {"region": ["eu"]}
 
@@ -35,7 +37,6 @@ def deployed(kind, stack):
     return only(template, "AWS::Events::Rule")["EventPattern"].get("detail")
 
 
-@pytest.mark.medium(keep_every=10)
 @both
 @pytest.mark.parametrize(
     "value, corrected",
@@ -49,7 +50,6 @@ def test_the_fix_for_a_condition_that_is_not_a_list_synthesizes(kind, value, cor
     assert deployed(kind, subscribe(kind, {"region": advised})) == {"region": corrected}
 
 
-@pytest.mark.medium(keep_every=3)
 @both
 @pytest.mark.parametrize(
     "filters, argument, limit",
@@ -105,7 +105,6 @@ def test_operators_and_alternatives_reach_the_template(kind):
     assert deployed(kind, subscribe(kind, filters)) == filters
 
 
-@pytest.mark.medium(keep_every=14)
 @both
 @pytest.mark.parametrize(
     "condition",
@@ -125,7 +124,6 @@ def test_a_condition_that_is_known_only_at_deployment_passes(kind, condition):
     assert deployed(kind, subscribe(kind, {"region": condition(stack)}, stack)).keys() == {"region"}
 
 
-@pytest.mark.medium(keep_every=2)
 @both
 def test_none_means_no_condition(kind):
     assert deployed(kind, subscribe(kind, {"region": ["eu", None], "plan": None})) == {"region": ["eu"]}
