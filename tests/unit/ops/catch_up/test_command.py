@@ -84,6 +84,19 @@ def test_only_the_current_versions_of_selected_files_are_enqueued(world, catch_u
     assert (found["missed"], found["overwritten"]) == (2, 2)
 
 
+def test_after_once_per_changes_a_loaded_file_is_recognized_and_since_leaves_out_its_earlier_versions(world, catch_up):
+    world.objects.versioned = True
+    for content in (b"id\n1\n", b"id\n2\n"):
+        world.receive(notification(world.drop("acme/a.csv", content)), load_from=locations("content"))
+        world.clock.advance(3600)
+    changed = now(world)
+    world.receive(notification(world.drop("acme/b.csv")), load_from=locations("upload"))
+    found = catch_up("--json", load_from=locations("upload"))
+    assert (found["loaded"], found["missed"], found["overwritten"]) == (2, 0, 1)
+    found = catch_up("--json", "--since", changed, load_from=locations("upload"))
+    assert (found["loaded"], found["missed"], found["overwritten"]) == (1, 0, 0)
+
+
 def test_a_file_whose_row_has_expired_is_reported_and_not_loaded_again(world, catch_up):
     deployed = now(world)
     world.receive(notification(world.drop("acme/old")))
