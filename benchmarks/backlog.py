@@ -19,8 +19,8 @@ from benchmarks.far_queue import STATISTICS
 from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError
 from benchmarks.pipeline import inline_record
-from claim_check.limits import KIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import KIB, SQS_MAX_BATCH_ENTRIES
 from demo.waiting import wait_until
 
 if TYPE_CHECKING:

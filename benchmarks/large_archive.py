@@ -7,8 +7,8 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final, cast
 
-from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.dead_letters.archive import ArchivedMessage, archive_key, archive_prefix, encode_archived
+from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.messages.delivery import Delivery
 
 _PAGE_KEYS: Final = 1000

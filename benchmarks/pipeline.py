@@ -14,18 +14,18 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from claim_check import Claim, Envelope, Event, Inline
 from claim_check.aws import wiring
 from claim_check.dynamodb.writes import Table
-from claim_check.limits import GIB, KIB
 from claim_check.messages.envelope_codec import encode
-from claim_check.object_keys import object_key
 from claim_check.settings import ConsumerSettings, InlineMode, ProducerSettings
+from claim_check.spec.limits import GIB, KIB
+from claim_check.spec.object_keys import object_key
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from claim_check import Consumer, Producer
     from claim_check.aws.session import Clients
-    from claim_check.consume.message import Message
     from claim_check.dynamodb.transaction import Transaction
+    from claim_check.handler.message import Message
     from claim_check.runtime import Runtime
 
 MAX_PAYLOAD_BYTES: Final = 2 * GIB

@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any
 
-from claim_check.aws.dynamodb import from_dynamodb
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.dynamodb.items import item_size
-from claim_check.limits import KIB
-from claim_check.tables import OPEN_SHARD, PARTITION_KEY
+from claim_check.spec.limits import KIB
+from claim_check.spec.tables import OPEN_SHARD, PARTITION_KEY
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient

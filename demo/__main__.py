@@ -12,7 +12,7 @@ import typer
 from rich.console import Console
 
 from claim_check.errors import ClaimCheckError
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.local import CdkCliError, EmbeddedAws, EmbeddedAwsError
 from claim_check_ops.local.commands import deploy_app

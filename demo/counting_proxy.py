@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Final, Self
 from urllib.parse import urlsplit
 
-from claim_check.object_keys import PAYLOAD_PREFIX
+from claim_check.spec.object_keys import PAYLOAD_PREFIX
 
 _HOST: Final = "127.0.0.1"
 _CHUNK_BYTES: Final = 256 * 1024

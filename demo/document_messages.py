@@ -16,9 +16,9 @@ from claim_check.aws.wiring import producer
 from claim_check.errors import ErrorCode, PublishError
 from claim_check.foreign.extended_client import pointer_identity
 from claim_check.messages.envelope_codec import encode
-from claim_check.object_keys import object_key
 from claim_check.runtime import Runtime
-from claim_check.wire_format import ATTRIBUTE_TENANT_ID
+from claim_check.spec.object_keys import object_key
+from claim_check.spec.wire_format import ATTRIBUTE_TENANT_ID
 from claim_check_examples.documents import ORDER_UPLOADED
 from demo import extended_client, sample_files
 from demo.deployment import Deployment

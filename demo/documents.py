@@ -11,9 +11,9 @@ from typing import ClassVar, Final
 
 from rich.filesize import decimal
 
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.inbox_table import DynamoDbInbox
-from claim_check.consume.inbox import InboxRow
+from claim_check.dynamodb.client import from_dynamodb
+from claim_check.dynamodb.inbox import DynamoDbInbox
+from claim_check.inbox import InboxRow
 from claim_check.metrics import Metric
 from claim_check_examples.documents import document_key
 from claim_check_ops.verify import record_of

@@ -12,10 +12,10 @@ from typing import Final
 from rich.filesize import decimal
 from rich.table import Table
 
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.inbox_table import inbox_row
+from claim_check.dynamodb.client import from_dynamodb
+from claim_check.dynamodb.inbox import inbox_row
 from claim_check.metrics import Metric
-from claim_check.tables import PARTITION_KEY, inbox_key
+from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.documents import DOCUMENTS_TABLE, document_key
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner

@@ -13,10 +13,10 @@ from typing import Final, Literal
 from claim_check import Claim, Event, Published
 from claim_check.aws.wiring import producer
 from claim_check.errors import ErrorCode
-from claim_check.limits import MIB
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
 from claim_check.runtime import Runtime
+from claim_check.spec.limits import MIB
 from demo.deployment import Deployment
 from demo.scenario import Show
 

@@ -10,15 +10,15 @@ from pathlib import Path
 from typing import Any, ClassVar, Final
 
 from claim_check import Event
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.errors import PublishError
-from claim_check.limits import MIB
 from claim_check.runtime import Runtime
 from claim_check.settings import ProducerSettings, WebhookSettings
+from claim_check.spec.limits import MIB
 from claim_check.webhooks.endpoints import Endpoint
+from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_examples.evidence import EVIDENCE_FILED, TEST_VIRUS, evidence_key
 from claim_check_ops.local import EmbeddedAws
 from demo import sample_files

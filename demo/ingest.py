@@ -8,15 +8,15 @@ from typing import Any, ClassVar, Final
 
 from botocore.exceptions import ClientError
 
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.ledger_table import DynamoDbLedger
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import ledger_reconciliation
 from claim_check.dead_letters.messages import dead_letter_reason
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.errors import ClaimCheckError
 from claim_check.ingest.events import ObjectEvent
 from claim_check.ingest.ledger import LedgerRow
 from claim_check.ingest.notifications import parse
+from claim_check.ingest.table import DynamoDbLedger
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings, ReconciliationSettings
 from claim_check_examples.inventory import UnreadableObject

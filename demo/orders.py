@@ -8,9 +8,9 @@ from typing import Any, ClassVar, Final
 
 from rich.filesize import decimal
 
-from claim_check import object_keys, tables
-from claim_check.aws.dynamodb import from_dynamodb
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.outbox.items import outbox_row
+from claim_check.spec import object_keys, tables
 from claim_check_examples.orders import INVOICE, MAX_CENTS, ORDER, ORDER_PLACED, Order, order_key, total
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import outputs_with

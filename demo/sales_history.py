@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import psycopg
 
-from claim_check.aws import postgres
 from claim_check.sql import PostgresInbox
+from claim_check.sql import connecting as postgres
 from claim_check.states.event_state import EventState, state_of
 from demo.deployment import Deployment
 from demo.scenario import Row

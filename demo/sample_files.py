@@ -8,7 +8,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 
 _CSV_HEADER: Final = "id,occurredAt,amount,note\n"
 _BLOCK_BYTES: Final = 1 * MIB

@@ -5,8 +5,8 @@ from functools import partial
 from typing import Any, ClassVar, Final
 
 from claim_check import Event
-from claim_check.aws.dynamodb import from_dynamodb
 from claim_check.aws.wiring import producer
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.runtime import Runtime
 from claim_check_examples.wallet import BALANCE, Balance, Movement, UnreadableMovement, account_key, apply
 from demo.deployment import Deployment

@@ -22,8 +22,8 @@ import claim_check
 from benchmarks.figure import BenchmarkError
 from benchmarks.pipeline import HANDLING_SECONDS, VISIBILITY_SECONDS, record
 from claim_check.aws import wiring
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from multiprocessing.sharedctypes import Synchronized

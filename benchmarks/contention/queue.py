@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from claim_check.backoff import MIN_RECEIVE_COUNT
+from claim_check.spec.backoff import MIN_RECEIVE_COUNT
 
 _POLL_SECONDS: Final = 0.05
 

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from typing import Any, TypeAlias
 
 from benchmarks.contention.expressions import Item, holds, updated
-from claim_check.aws.dynamodb import from_dynamodb
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.dynamodb.items import item_size
-from claim_check.limits import KIB
-from claim_check.tables import PARTITION_KEY
+from claim_check.spec.limits import KIB
+from claim_check.spec.tables import PARTITION_KEY
 
 _Key: TypeAlias = tuple[str, str]
 _Write: TypeAlias = dict[str, Any]

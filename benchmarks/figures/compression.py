@@ -22,7 +22,7 @@ from claim_check.testing import InMemoryObjects
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
-    from claim_check.wire_format import Compression
+    from claim_check.spec.wire_format import Compression
 
 LIMIT: Final = 0.2
 PAYLOAD_BYTES: Final = 2_000_000

@@ -18,11 +18,11 @@ from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import Pipeline, handle
 from benchmarks.write_units import WriteUnits
 from claim_check.aws import wiring
-from claim_check.aws.inbox_table import STEADY_SECONDS
 from claim_check.aws.session import Clients
-from claim_check.limits import DAY_SECONDS
+from claim_check.dynamodb.inbox import STEADY_SECONDS
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.plan import RETENTION_DAYS
 from claim_check_ops.plan.costs import dynamodb_cost
 

@@ -23,14 +23,14 @@ from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import claim_record, json_record
 from benchmarks.sales import sales_file
 from benchmarks.sides import Round, Side, median_seconds
-from claim_check.limits import DEFAULT_MEMORY_MIB, KIB, SQS_MAX_BATCH_ENTRIES
-from claim_check.object_keys import METADATA_SHA256
 from claim_check.payloads.compression import compressed
 from claim_check.payloads.decompression import METADATA_COMPRESSION, METADATA_UNCOMPRESSED_LENGTH
 from claim_check.payloads.sections import CHUNK_BYTES
 from claim_check.payloads.source import opened
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, memory_for_payloads
+from claim_check.spec.limits import DEFAULT_MEMORY_MIB, KIB, SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.object_keys import METADATA_SHA256
 
 if TYPE_CHECKING:
     from pathlib import Path

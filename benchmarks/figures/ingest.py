@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any, Final
 from benchmarks import child
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
-from claim_check import tables
-from claim_check.aws.ledger_table import DynamoDbLedger
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.ingest.reconciliation import LedgerReconciliation
-from claim_check.limits import MIB
+from claim_check.ingest.table import DynamoDbLedger
 from claim_check.messages.delivery import OutgoingMessage, SendResult
 from claim_check.reconciliation.runs import MemoryCheckpoint
 from claim_check.runtime import Runtime
 from claim_check.settings import ReconciliationSettings
-from claim_check.tables import LEDGER_SHARDS, PARTITION_KEY, SORT_KEY
+from claim_check.spec import tables
+from claim_check.spec.limits import MIB
+from claim_check.spec.tables import LEDGER_SHARDS, PARTITION_KEY, SORT_KEY
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -14,13 +14,13 @@ from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.sales import example
 from claim_check import Event, Unavailable
-from claim_check.aws.inbox_table import inbox_item
 from claim_check.consume.batch import Consumer
-from claim_check.consume.inbox import Inbox
 from claim_check.consume.processor import Processor
+from claim_check.dynamodb.inbox import inbox_item
 from claim_check.dynamodb.items import item_size
-from claim_check.limits import DAY_SECONDS, KIB
+from claim_check.inbox import Inbox
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import DAY_SECONDS, KIB
 from claim_check.testing.inbox import InMemoryInbox
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.world import BUCKET, Simulation, producer_of
@@ -28,9 +28,9 @@ from claim_check.testing.world import BUCKET, Simulation, producer_of
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
     from claim_check import Message, Transaction
-    from claim_check.consume.inbox import InboxRow, Refused, WriteRefused
     from claim_check.consume.processor import Handler
     from claim_check.dynamodb.writes import TableWrite
+    from claim_check.inbox import InboxRow, Refused, WriteRefused
 
 FILES: Final = 10
 ROWS: Final = 5000

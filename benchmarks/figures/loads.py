@@ -31,10 +31,10 @@ from benchmarks.figures.postgres import DATABASE_SECONDS
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import VISIBILITY_SECONDS, claim_record, handle
 from claim_check.aws import wiring
-from claim_check.aws.postgres import database
 from claim_check.dynamodb.writes import Table
-from claim_check.limits import MIB
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import MIB
+from claim_check.sql.connecting import database
 from claim_check.sql.migrations import migrate
 
 if TYPE_CHECKING:

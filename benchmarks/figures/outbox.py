@@ -16,21 +16,22 @@ from benchmarks.far_database import FarDatabase
 from benchmarks.far_services import far_services
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
-from claim_check.aws import postgres, wiring
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.outbox_table import DynamoDbOutbox
+from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.dynamodb.client import to_dynamodb
 from claim_check.messages.delivery import OutgoingMessage
-from claim_check.object_keys import id_hash
 from claim_check.outbox.items import outbox_item
 from claim_check.outbox.relay import PARALLEL, Relay
 from claim_check.outbox.rows import BATCH, OutboxRow
 from claim_check.outbox.sweep import Sweep
+from claim_check.outbox.table import DynamoDbOutbox
 from claim_check.settings import Destination, ProducerSettings, RelaySettings
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.object_keys import id_hash
+from claim_check.spec.tables import outbox_key
 from claim_check.sql import PostgresOutbox
-from claim_check.tables import outbox_key
+from claim_check.sql import connecting as postgres
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

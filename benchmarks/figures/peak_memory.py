@@ -20,7 +20,7 @@ from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, event, handle
 from claim_check.aws.session import shared
-from claim_check.limits import DEFAULT_MAX_PAYLOAD_BYTES, MIB
+from claim_check.spec.limits import DEFAULT_MAX_PAYLOAD_BYTES, MIB
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

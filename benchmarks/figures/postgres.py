@@ -19,18 +19,18 @@ from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, claim_record, handle, inline_record
 from claim_check.aws import wiring
-from claim_check.aws.postgres import database
 from claim_check.aws.session import shared
-from claim_check.limits import KIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.payloads import Claim, PayloadStore
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import KIB, SQS_MAX_BATCH_ENTRIES
+from claim_check.sql.connecting import database
 from claim_check.sql.migrations import migrate
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
     from claim_check import Consumer
-    from claim_check.consume.message import Message
     from claim_check.consume.processor import Handler
+    from claim_check.handler.message import Message
     from claim_check.sql import Connection, Transaction
 
 TRIPS: Final[Mapping[str, int]] = {"gate": 1, "BEGIN": 1, "a statement of the handler": 1, "commit": 1}

@@ -16,7 +16,7 @@ from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import event
 from claim_check import Producer, PublishError
-from claim_check.limits import DAY_SECONDS, KIB
+from claim_check.spec.limits import DAY_SECONDS, KIB
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

@@ -29,7 +29,7 @@ from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import small_event
 from benchmarks.sides import Round, Side, median_seconds
 from claim_check import Producer, handlers
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

@@ -17,9 +17,9 @@ from benchmarks.figure import Figure
 from benchmarks.pipeline import claim_record
 from claim_check.aws import wiring
 from claim_check.aws.session import shared
-from claim_check.consume.permits import read_ahead_bytes
-from claim_check.limits import MIB
 from claim_check.settings import ConsumerSettings
+from claim_check.sharing.permits import read_ahead_bytes
+from claim_check.spec.limits import MIB
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

@@ -20,8 +20,8 @@ from benchmarks.pipeline import Pipeline, claim_record, handle
 from claim_check import Message, PayloadStore, Table, Transaction
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
-from claim_check.limits import DAY_SECONDS, DEFAULT_MEMORY_MIB, MIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import DAY_SECONDS, DEFAULT_MEMORY_MIB, MIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.testing import InMemoryObjects
 
 if TYPE_CHECKING:

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, Any, Final
 from benchmarks import child
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
-from claim_check.aws.inbox_table import DynamoDbInbox
 from claim_check.aws.s3 import S3ObjectStore
-from claim_check.limits import MIB
+from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.payloads.objects import ListedObject
 from claim_check.reconciliation import PayloadReconciliation
 from claim_check.reconciliation.runs import MemoryCheckpoint
 from claim_check.runtime import Runtime
 from claim_check.settings import ReconcilerSettings
-from claim_check.tables import PARTITION_KEY
+from claim_check.spec.limits import MIB
+from claim_check.spec.tables import PARTITION_KEY
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

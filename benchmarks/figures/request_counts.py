@@ -11,7 +11,7 @@ from benchmarks import child
 from benchmarks.figure import Figure
 from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, event, handle, small_event
 from claim_check.aws.session import Clients
-from claim_check.limits import KIB, SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import KIB, SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

@@ -20,7 +20,7 @@ from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from claim_check import VerifiedStream
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

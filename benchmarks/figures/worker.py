@@ -9,7 +9,7 @@ from benchmarks.backlog import QUEUE_URL, WORKER, latencies, work_off
 from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS
 from benchmarks.figure import Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

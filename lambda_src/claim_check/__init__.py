@@ -23,11 +23,11 @@ To follow a message through a consumer in either mode, read these modules in ord
    calls, and `aws.wiring.inbox_table` chooses the store.
 2. `consume.batch` groups the messages, and reports failures to Lambda at the end.
 3. `consume.processor` takes the lease on one message, makes an attempt, and records the result.
-4. `consume.attempt` opens the payload, calls the handler through `consume.progress`, and commits the writes that
-   `dynamodb.transaction` has collected. `consume.repeats` decides when to call the handler again, and `consume.commit`
+4. `consume.attempt` opens the payload, calls the handler through `handler.progress`, and commits the writes that
+   `dynamodb.transaction` has collected. `handler.repeats` decides when to call the handler again, and `handler.commit`
    retries a throttled commit.
-5. `consume.inbox.transitions` expresses the lease (``gate``) and the commit (``complete``) as changes to the inbox row.
-6. `aws.inbox_table` turns those changes into conditional writes, and `aws.dynamodb` sends them.
+5. `inbox.transitions` expresses the lease (``gate``) and the commit (``complete``) as changes to the inbox row.
+6. `dynamodb.inbox` turns those changes into conditional writes, and `dynamodb.client` sends them.
 
 For specific questions, start here::
 
@@ -35,11 +35,11 @@ For specific questions, start here::
     When is a caller's file read?                                  payloads.handover
     Where is a received message rejected?                          consume.acceptance
     How are messages from other producers read?                    foreign.reading
-    How does a dropped file become an event?                       foreign.drops
-    Where is a duplicate recognized?                               consume.inbox.gate
-    What does tx.get compare?                                      dynamodb.reads, consume.races
-    What is done for Django, SQLAlchemy, and Powertools loggers?   consume.frameworks
-    How is a load committed in batches?                            consume.loads.loads
+    How does a dropped file become an event?                       drops.notifications
+    Where is a duplicate recognized?                               inbox.gate
+    What does tx.get compare?                                      dynamodb.reads, handler.races
+    What is done for Django, SQLAlchemy, and Powertools loggers?   handler.frameworks
+    How is a load committed in batches?                            handler.loads.loads
     What decides whether and when to retry?                        consume.failures
     What removes the downloads of a killed process?                payloads.download_note
     How does a publisher learn the outcome?                        states.reader
@@ -56,9 +56,6 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from claim_check.consume.batch import Consumer
-    from claim_check.consume.calling import expecting
-    from claim_check.consume.message import Message
-    from claim_check.consume.router import Router
     from claim_check.dynamodb.transaction import Transaction
     from claim_check.dynamodb.writes import Condition, Table
     from claim_check.errors import (
@@ -85,6 +82,9 @@ if TYPE_CHECKING:
         Unavailable,
         UploadRefused,
     )
+    from claim_check.handler.calling import expecting
+    from claim_check.handler.message import Message
+    from claim_check.handler.router import Router
     from claim_check.handlers import lambda_handler
     from claim_check.messages.envelope import Envelope
     from claim_check.messages.event import Event
@@ -150,9 +150,9 @@ __all__ = [
 
 _NAMES_BY_MODULE: Final = {
     "consume.batch": "Consumer",
-    "consume.calling": "expecting",
-    "consume.message": "Message",
-    "consume.router": "Router",
+    "handler.calling": "expecting",
+    "handler.message": "Message",
+    "handler.router": "Router",
     "dynamodb.transaction": "Transaction",
     "dynamodb.writes": "Condition Table",
     "handlers": "lambda_handler",

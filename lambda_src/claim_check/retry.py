@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from claim_check.backoff import Backoff
 from claim_check.errors import Unavailable
 from claim_check.runtime import Runtime
+from claim_check.spec.backoff import Backoff
 
 _Answer = TypeVar("_Answer")
 

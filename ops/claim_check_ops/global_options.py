@@ -16,8 +16,8 @@ import typer
 from typer.core import TyperGroup
 
 from claim_check.aws.session import shared
-from claim_check.environment import reject_retired_variables
 from claim_check.errors import InvalidSetting
+from claim_check.spec.environment import reject_retired_variables
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import new_session
 from claim_check_ops.shell.debug import print_requests

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-CHANGED = "claim_check/limits.py"
+CHANGED = "claim_check/spec/limits.py"
 LEFTOVERS = (
     f"build/lib/{CHANGED}",
     "build/lib/claim_check_cdk/leftover.py",

@@ -7,7 +7,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from claim_check import Event, PermanentError, Table, TransactionLimit, Unavailable
-from claim_check.aws.dynamodb import DynamoDbItems
+from claim_check.dynamodb.client import DynamoDbItems
 from claim_check.sql import Database
 from claim_check.sql.reset import Reset
 from claim_check.testing import InMemoryOutbox, run, run_ingest

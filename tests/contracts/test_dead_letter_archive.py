@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.session import Clients
 from claim_check.dead_letters.archive import ArchivedMessage, DeadLetterArchive, UnreadableDelivery, archive_key
+from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.errors import ArchiveRefused
 from claim_check.messages.delivery import Delivery, MessageAttribute
 from claim_check.testing.clock import START

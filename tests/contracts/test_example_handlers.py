@@ -7,7 +7,7 @@ import uuid
 import pytest
 
 from claim_check import Table
-from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
+from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
 from claim_check.testing import run
 from claim_check_examples import evidence, orders, wallet
 

@@ -7,8 +7,8 @@ import aws_lambda_powertools  # noqa: F401 - the consumer then adapts its logger
 import pytest
 
 from claim_check import Table, Transaction
-from claim_check.consume.frameworks import orms, powertools
 from claim_check.errors import InvalidSetting
+from claim_check.handler.frameworks import orms, powertools
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import PostgresOutbox
 from claim_check.testing import run

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from claim_check.consume import shared_loop
+from claim_check.handler import shared_loop
 from claim_check.sql.inbox import PostgresInbox
 from claim_check.testing import run
 from tests.support.harness import Fakes

@@ -11,14 +11,14 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from claim_check import tables
-from claim_check.aws.dynamodb import BATCH_KEYS, to_dynamodb
-from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item
 from claim_check.aws.session import Clients
-from claim_check.consume.inbox import Guard, InboxReader, InboxRow
+from claim_check.dynamodb.client import BATCH_KEYS, to_dynamodb
+from claim_check.dynamodb.inbox import DynamoDbInbox, inbox_item
 from claim_check.errors import ReadRefused, Unavailable
+from claim_check.inbox import Guard, InboxReader, InboxRow
+from claim_check.spec import tables
+from claim_check.spec.tables import InboxState
 from claim_check.sql import Database, PostgresInbox
-from claim_check.tables import InboxState
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.inbox_rows import row_of
 from tests.support.tables import REGION, create_table

@@ -15,20 +15,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from claim_check import tables
 from claim_check.aws.direct_client import DirectClient
-from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
-from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item, inbox_row
 from claim_check.aws.session import Clients
-from claim_check.consume.inbox import Guard, Inbox, InboxRow, InboxTable, Refused, Taken, WriteRefused, may_take, taken
-from claim_check.consume.inbox.message_copies import COPY_BYTES
-from claim_check.consume.inbox.rows import NEVER, Position
+from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
+from claim_check.dynamodb.inbox import DynamoDbInbox, inbox_item, inbox_row
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
+from claim_check.inbox import Guard, Inbox, InboxRow, InboxTable, Refused, Taken, WriteRefused, may_take, taken
+from claim_check.inbox.message_copies import COPY_BYTES
+from claim_check.inbox.rows import NEVER, Position
 from claim_check.runtime import Deadline
+from claim_check.spec import tables
+from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, TTL, InboxState
 from claim_check.sql import Database, PostgresInbox
 from claim_check.sql import Transaction as SqlTransaction
-from claim_check.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, TTL, InboxState
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.inbox import InMemoryInbox
 from tests.support.effort import effort, sampled

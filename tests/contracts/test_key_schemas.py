@@ -6,11 +6,11 @@ from unittest.mock import Mock
 import pytest
 from botocore.exceptions import ClientError
 
-from claim_check.aws.dynamodb import transact
-from claim_check.aws.inbox_table import DynamoDbInbox
-from claim_check.consume.inbox import InboxRow
+from claim_check.dynamodb.client import transact
+from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import CommitFailed, Unavailable
+from claim_check.inbox import InboxRow
 from tests.support.tables import create_table
 
 ROW = InboxRow(key="a", state="IN_PROGRESS", consumer="shop", sqs_message_id="s-1", owner="o-1", lease_until=9.5)

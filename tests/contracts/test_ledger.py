@@ -12,14 +12,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check import tables
-from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
-from claim_check.aws.ledger_table import DynamoDbLedger, ledger_item, ledger_row
 from claim_check.aws.session import Clients
-from claim_check.consume.inbox import WriteRefused
+from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import CommitFailed, ReadRefused, Unavailable
+from claim_check.inbox import WriteRefused
 from claim_check.ingest.ledger import LedgerRefused, LedgerRow, LedgerTable
+from claim_check.ingest.table import DynamoDbLedger, ledger_item, ledger_row
+from claim_check.spec import tables
 from claim_check.testing.ledger import InMemoryLedger
 from tests.support.ledger_table import create_ledger
 

@@ -12,10 +12,8 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from claim_check import tables
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.outbox_table import DynamoDbOutbox
 from claim_check.aws.session import Clients
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table
 from claim_check.errors import (
@@ -27,14 +25,16 @@ from claim_check.errors import (
     ReadRefused,
     Unavailable,
 )
-from claim_check.limits import OUTBOX_GROUP_MAX_PENDING
 from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.items import Group, OutboxItems, outbox_group, outbox_item
 from claim_check.outbox.rows import OutboxRow, OutboxStore, Run
+from claim_check.outbox.table import DynamoDbOutbox
 from claim_check.runtime import Deadline, Runtime
 from claim_check.settings import OnPoison
+from claim_check.spec import tables
+from claim_check.spec.limits import OUTBOX_GROUP_MAX_PENDING
+from claim_check.spec.tables import TTL
 from claim_check.sql import Database, PostgresOutbox
-from claim_check.tables import TTL
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.objects import InMemoryObjects
 from claim_check_ops.cli import app

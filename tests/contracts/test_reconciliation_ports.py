@@ -7,11 +7,11 @@ from collections.abc import Callable
 
 import pytest
 
-from claim_check.aws.reconciliation import DynamoDbCheckpoint
 from claim_check.aws.session import Clients
 from claim_check.errors import ReadRefused
+from claim_check.reconciliation.checkpoints import DynamoDbCheckpoint
 from claim_check.reconciliation.runs import Checkpoint
-from claim_check.tables import ledger_checkpoint_key
+from claim_check.spec.tables import ledger_checkpoint_key
 from tests.support.fakes.reconciliation import FakeCheckpoint
 from tests.support.ledger_table import create_ledger
 

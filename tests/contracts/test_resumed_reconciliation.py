@@ -6,9 +6,9 @@ from functools import partial
 
 import pytest
 
-from claim_check.aws.inbox_table import DynamoDbInbox
-from claim_check.aws.outbox_table import DynamoDbOutbox
+from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.errors import ReadRefused
+from claim_check.outbox.table import DynamoDbOutbox
 from claim_check.reconciliation import PayloadReconciliation
 from claim_check.runtime import Runtime
 from claim_check.sql import PostgresInbox, PostgresOutbox

@@ -8,7 +8,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 import trustme
 
-from claim_check.aws import postgres
+from claim_check.sql import connecting as postgres
 from claim_check_ops.inbox.restore.same_inbox import sameness
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.local.postgres_programs import programs_folder, server_user

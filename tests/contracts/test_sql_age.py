@@ -23,8 +23,8 @@ import pytest
 import claim_check
 import claim_check_ops
 from benchmarks import large_tables as tables
-from claim_check.consume.inbox import Guard
 from claim_check.errors import Unavailable
+from claim_check.inbox import Guard
 from claim_check.runtime import Runtime
 from claim_check.sql import Connection, Database, PostgresInbox
 from tests.support.inbox_rows import row_of

@@ -5,8 +5,8 @@ from contextlib import closing, suppress
 import psycopg
 import pytest
 
-from claim_check.aws import postgres
 from claim_check.sql import PostgresInbox
+from claim_check.sql import connecting as postgres
 from tests.support.busy_pool import busy_pool
 from tests.support.harness import Fakes
 from tests.support.sql_loads import url_with_empty_table

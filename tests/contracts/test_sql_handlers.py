@@ -12,7 +12,7 @@ import psycopg
 import pytest
 from psycopg.rows import dict_row
 
-from claim_check.consume.message import Message
+from claim_check.handler.message import Message
 from claim_check.sql import Database, PostgresInbox, Transaction
 from tests.support.effort import effort
 from tests.support.harness import Fakes

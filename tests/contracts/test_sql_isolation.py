@@ -7,10 +7,10 @@ import pytest
 import sqlalchemy
 
 from claim_check import Event
-from claim_check.consume.inbox import Lease
 from claim_check.consume.leased_deadline import LeasedDeadline
-from claim_check.consume.repeats import Repeats
 from claim_check.errors import Unavailable
+from claim_check.handler.repeats import Repeats
+from claim_check.inbox import Lease
 from claim_check.sql import Database, PostgresInbox
 from claim_check.testing import InMemoryOutbox, run
 from tests.support.harness import TTL_SECONDS, Fakes

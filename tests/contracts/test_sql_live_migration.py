@@ -12,9 +12,9 @@ import pytest
 from typer.testing import CliRunner
 
 from benchmarks.large_tables import block_groups, fill_outbox
-from claim_check.aws import postgres
 from claim_check.errors import Unavailable
 from claim_check.sql import Connection, Database
+from claim_check.sql import connecting as postgres
 from claim_check.sql.migrations import is_pending, migrate, migrations
 from claim_check_ops.cli import app
 from claim_check_ops.status.migrations import pending_migrations

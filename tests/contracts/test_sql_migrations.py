@@ -14,9 +14,9 @@ import pytest
 from typer.testing import CliRunner
 
 from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
+from claim_check.spec.tables import InboxState
 from claim_check.sql import Connection, Database, PostgresInbox, PostgresOutbox, migrations
 from claim_check.sql.migrations import migrate, migrate_when_available
-from claim_check.tables import InboxState
 from claim_check_ops.cli import app
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from tests.support.harness import Fakes

@@ -15,8 +15,8 @@ import sqlalchemy as sa
 from psycopg.rows import dict_row
 from sqlalchemy.orm import Session
 
-from claim_check.consume.message import Message
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, Unavailable
+from claim_check.handler.message import Message
 from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.sweep import Sweep
 from claim_check.sql import Database, PostgresInbox, PostgresOutbox, Transaction

@@ -7,10 +7,10 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from claim_check.aws import postgres
 from claim_check.errors import ErrorCode
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 from claim_check.sql import PostgresInbox
+from claim_check.sql import connecting as postgres
 from tests.support.busy_pool import busy_pool
 from tests.support.documents import archive, damaged, sales_csv
 from tests.support.examples import load
@@ -142,7 +142,7 @@ def test_a_payload_must_fit_on_disk_only_if_the_handler_reads_it_during_a_sql_tr
 @pytest.mark.parametrize("scarce", ["row", "sessions"])
 @pytest.mark.parametrize("in_load", [False, True])
 def test_a_wait_for_a_path_cannot_deadlock_on_a_row_or_a_session(database, tmp_path, monkeypatch, scarce, in_load):
-    monkeypatch.setattr("claim_check.consume.paths._STALL_SECONDS", 0.2)
+    monkeypatch.setattr("claim_check.sharing.paths._STALL_SECONDS", 0.2)
     path = tmp_path / "input"
     has_path = threading.Event()
     database.execute(b"INSERT INTO sale VALUES ('total', 0)")

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 import sqlalchemy as sa
 
-from claim_check.consume.commit import CommitUnavailable
+from claim_check.handler.commit import CommitUnavailable
 from claim_check.runtime import Deadline
 from claim_check.sql import Database, PostgresInbox
 from claim_check.testing import run

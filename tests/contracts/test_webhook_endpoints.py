@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
 from claim_check.aws.session import Clients
-from claim_check.tables import PARTITION_KEY, SORT_KEY
+from claim_check.spec.tables import PARTITION_KEY, SORT_KEY
 from claim_check.webhooks.breaker import RESERVED_SECONDS, Breaker
 from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS, Endpoint, HistoryEntry
 from claim_check.webhooks.https import Answer
+from claim_check.webhooks.table import DynamoDbEndpoints
 from tests.support.fakes.webhooks import InMemoryEndpoints
 
 TENANT = "t-1"

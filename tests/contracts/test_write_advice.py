@@ -6,7 +6,7 @@ import pytest
 from boto3.dynamodb.conditions import Attr
 
 from claim_check import PermanentError, Table
-from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
+from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
 from claim_check.testing import run
 from tests.support.tables import create_table
 

@@ -7,19 +7,19 @@ import aws_cdk as cdk
 import pytest
 from aws_cdk.assertions import Match, Template
 
-from claim_check import limits, object_keys
-from claim_check.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS
-from claim_check.consume import races
-from claim_check.consume.inbox.kept_messages import KEPT_MESSAGE_BYTES
-from claim_check.consume.inbox.message_copies import COPY_BYTES
-from claim_check.consume.loads import items as load_items
-from claim_check.consume.loads import size as load_size
 from claim_check.dynamodb import items, reads
-from claim_check.limits import DAY_SECONDS, GIB, KIB, MIB
+from claim_check.handler import races
+from claim_check.handler.loads import items as load_items
+from claim_check.handler.loads import size as load_size
+from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES
+from claim_check.inbox.message_copies import COPY_BYTES
 from claim_check.messages import event
 from claim_check.publish import invocation, windows
 from claim_check.rows import header
-from claim_check.session_policy import MAX_POLICY_CHARACTERS
+from claim_check.spec import limits, object_keys
+from claim_check.spec.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS
+from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
+from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS
 from claim_check.webhooks import handler, https
 from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor, FifoOptions, InvalidSettingsError
 from claim_check_cdk.consumers import consumer_checks, queue_consumer

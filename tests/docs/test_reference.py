@@ -12,15 +12,16 @@ import pytest
 
 import claim_check
 import claim_check_cdk
-from claim_check import errors, settings, tables, telemetry, testing
-from claim_check.consume.inbox import InboxRow
+from claim_check import errors, settings, telemetry, testing
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.foreign import extended_client
+from claim_check.inbox import InboxRow
 from claim_check.ingest.ledger import LedgerRow
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope_codec import decode, encode
 from claim_check.metrics import Metric
-from claim_check.tables import InboxState, LedgerState, OutboxState
+from claim_check.spec import tables
+from claim_check.spec.tables import InboxState, LedgerState, OutboxState
 from tests.support.dead_letters import dead_letter_copy
 from tests.support.pages import DOCS, ROOT, blocks
 

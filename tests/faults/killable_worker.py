@@ -16,17 +16,17 @@ from dataclasses import dataclass
 from multiprocessing.connection import Connection
 from typing import Any
 
-from claim_check.aws.inbox_table import DynamoDbInbox
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
 from claim_check.consume.batch import Consumer
 from claim_check.consume.dead_lettering import DeadLetterSender
-from claim_check.consume.inbox import Inbox
-from claim_check.consume.message import Message
 from claim_check.consume.processor import Processor
+from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Table
+from claim_check.handler.message import Message
+from claim_check.inbox import Inbox
 from claim_check.messages.delivery import from_api
 from claim_check.payloads.objects import OpenedObject
 from claim_check.runtime import Runtime

@@ -13,7 +13,7 @@ from operator import itemgetter
 import sqlalchemy
 
 from claim_check import Condition, Table, sql
-from claim_check.aws.dynamodb import from_dynamodb, get_item
+from claim_check.dynamodb.client import from_dynamodb, get_item
 from tests.support.sql_loads import session_of
 
 TABLE = Table("accounts", partition_key="pk", sort_key="sk")

@@ -9,10 +9,10 @@ from functools import cache
 from pathlib import Path
 
 from claim_check import Event, PermanentError, Table, sql
-from claim_check.backoff import DEFAULT_BACKOFF
-from claim_check.limits import KIB
 from claim_check.outbox import Outbox, sweep
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.backoff import DEFAULT_BACKOFF
+from claim_check.spec.limits import KIB
 from claim_check.worker.queue import RECEIVE_BACKOFF
 from claim_check_ops.cli import app
 

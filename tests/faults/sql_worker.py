@@ -11,7 +11,7 @@ from typing import Any, Final
 import psycopg
 
 from claim_check.aws import wiring
-from claim_check.consume.message import Message
+from claim_check.handler.message import Message
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check.sql import Transaction

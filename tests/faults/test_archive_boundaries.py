@@ -13,8 +13,8 @@ from functools import cache
 import pytest
 
 from claim_check.errors import ClaimCheckError, Unavailable
+from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED
 from claim_check.testing.faults import Crash, When
-from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED
 from tests.support.archive_world import AFTER, DAY, REMAINING, ArchiveWorld, broken
 from tests.support.harness import Sent, documents
 

@@ -11,7 +11,7 @@ from typing import get_args
 
 import pytest
 
-from claim_check.consume.inbox import InboxTable
+from claim_check.inbox import InboxTable
 from claim_check.messages.delivery import MessageQueue
 from claim_check.payloads.objects import ObjectStore
 from claim_check.testing.faults import When

@@ -12,12 +12,12 @@ from typing import get_args
 
 import pytest
 
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode, PermanentError, PublishError, Unavailable
+from claim_check.handler.message import Message
 from claim_check.messages.event import Event
+from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check.testing.faults import Crash, When
-from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from tests.support.effort import boundaries_of
 from tests.support.foreign_world import FOREIGN_BUCKET, ForeignWorld, identity_of, notification, pointer, size
 from tests.support.harness import BUCKET, DOCUMENTS, EVENT_TYPE, TENANT, documents

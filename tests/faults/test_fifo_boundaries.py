@@ -16,7 +16,6 @@ from typing import Any, get_args
 
 import pytest
 
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     ErrorCode,
@@ -24,6 +23,7 @@ from claim_check.errors import (
     PublishError,
     Unavailable,
 )
+from claim_check.handler.message import Message
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.publish.producer import Producer

@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing
 import psycopg
 import pytest
 
-from claim_check.consume.turns import Turn
+from claim_check.sharing.turns import Turn
 from claim_check.sql import Database, lock_waits
 from tests.support.busy_pool import busy_pool
 from tests.support.contention import add, running, stock, turn_locks, url_with_empty_stock

@@ -10,7 +10,7 @@ from uuid import uuid4
 import pytest
 
 from claim_check import Unavailable
-from claim_check.aws.inbox_table import DynamoDbInbox
+from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.sql import PostgresInbox
 from claim_check.testing.faults import Crash
 from tests.faults.load_shapes import SHAPES, SQL_SHAPES, TABLE, Accounts

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import AlreadyStaged
+from claim_check.handler.message import Message
 from claim_check.testing.faults import Crash, When
 from tests.support.fakes.outbox_table import FakeOutboxTable
 from tests.support.harness import Fakes

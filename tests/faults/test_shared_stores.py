@@ -20,11 +20,11 @@ import pytest
 
 from claim_check import Event, Published
 from claim_check.aws import wiring
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.postgres import database
-from claim_check.limits import KIB, MIB
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.messages.envelope_codec import decode
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import KIB, MIB
+from claim_check.sql.connecting import database
 from claim_check_ops.shell.aws import get_queue
 from demo.waiting import wait_until
 from tests.faults import pipeline_process

@@ -18,12 +18,12 @@ from multiprocessing import Pipe
 import boto3
 import pytest
 
-from claim_check import object_keys
 from claim_check.aws.session import Clients
 from claim_check.errors import ErrorCode
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
 from claim_check.messages.payload_kinds import Claim, Inline
+from claim_check.spec import object_keys
 from claim_check_ops.local import EmbeddedAws
 from tests.faults.killable_worker import STOPPED, Calls, Place, work, work_until_stopped
 from tests.support.chaos import start_process

@@ -12,11 +12,11 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
 from claim_check.messages.payload_kinds import Inline
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check.sql import Database
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres

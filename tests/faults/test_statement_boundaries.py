@@ -13,9 +13,9 @@ from typing import Any, TypeAlias, get_args
 import psycopg
 import pytest
 
-from claim_check.consume.inbox import InboxRow
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import AlreadyStaged, Unavailable
+from claim_check.inbox import InboxRow
 from claim_check.sql import Connection, Database, PostgresInbox, PostgresOutbox
 from claim_check.testing.faults import Crash, Faults, When
 from tests.support import rejections

@@ -8,9 +8,9 @@ import psycopg
 import pytest
 
 from claim_check import PermanentError
-from claim_check.consume import congestion
-from claim_check.consume.inbox import HeldLease
-from claim_check.limits import MIB
+from claim_check.inbox import HeldLease
+from claim_check.sharing import congestion
+from claim_check.spec.limits import MIB
 from claim_check.testing.clock import ManualClock
 from tests.support.busy_pool import busy_pool
 from tests.support.contention import add, lose_a_deadlock, running, stock, turn_locks, url_with_empty_stock
@@ -43,7 +43,7 @@ def no_time_limits(monkeypatch):
 @pytest.fixture
 def one_loss_is_enough(monkeypatch):
     monkeypatch.setattr(congestion, "_RECENT_CALLS", 1)
-    monkeypatch.setattr("claim_check.consume.repeats._LOSSES_BEFORE_TURN", 1)
+    monkeypatch.setattr("claim_check.handler.repeats._LOSSES_BEFORE_TURN", 1)
 
 
 @pytest.fixture

@@ -13,11 +13,11 @@ from typing import get_args
 import pytest
 
 from claim_check.errors import Unavailable
-from claim_check.limits import UNCONFIRMED_SECONDS, UPLOAD_CONFIRM_SECONDS
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.payload_kinds import Claim
-from claim_check.object_keys import TAG_STATE
 from claim_check.payloads.objects import UploadStore
+from claim_check.spec.limits import UNCONFIRMED_SECONDS, UPLOAD_CONFIRM_SECONDS
+from claim_check.spec.object_keys import TAG_STATE
 from claim_check.testing.faults import Crash, When
 from tests.support.harness import BUCKET
 from tests.support.upload_world import CONTENT, UploadWorld, declaration

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode
+from claim_check.handler.message import Message
 from claim_check.metrics import Metric
 from claim_check.testing.faults import Crash, When
 from tests.support.effort import sampled

@@ -8,8 +8,8 @@ from random import Random
 import psycopg
 import pytest
 
-from claim_check.consume import congestion
-from claim_check.limits import MIB
+from claim_check.sharing import congestion
+from claim_check.spec.limits import MIB
 from tests.support.contention import add, lose_a_deadlock, running, stock, turn_locks, url_with_empty_stock
 from tests.support.effort import effort
 from tests.support.worker_world import wait_for

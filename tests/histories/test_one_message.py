@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from claim_check import Unavailable
-from claim_check.limits import DEFAULT_MAX_ATTEMPTS, LEASE_SLACK_SECONDS
+from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS, LEASE_SLACK_SECONDS
 from claim_check_cdk import FifoOptions
 from tests.support.effort import effort
 from tests.support.paging import apps, causes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from claim_check.object_keys import PAYLOAD_PREFIX
+from claim_check.spec.object_keys import PAYLOAD_PREFIX
 from claim_check_cdk import PayloadBucket
 from tests.support.simulation.clock import DAY
 from tests.support.simulation.invariants import documented

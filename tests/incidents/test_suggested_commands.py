@@ -17,13 +17,13 @@ import pytest
 from constructs import Construct
 
 from claim_check.aws import wiring
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
 from claim_check.aws.session import Clients, shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings, OutboxSettings, WebhookSettings
 from claim_check.testing import run_exported
 from claim_check.webhooks.endpoints import FAILURES
+from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, Outbox, Reconciler, S3Ingest, WebhookDelivery
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.ui.server import serve

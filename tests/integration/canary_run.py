@@ -18,17 +18,17 @@ from typing import Any
 from aws_lambda_powertools import Logger
 
 from claim_check import Claim, Event, Producer
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.inbox_table import inbox_row
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
+from claim_check.dynamodb.client import from_dynamodb
+from claim_check.dynamodb.inbox import inbox_row
 from claim_check.errors import ClaimCheckError
 from claim_check.foreign.extended_client import POINTER_CLASS
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
 from claim_check.runtime import Runtime
-from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
+from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check_examples.evidence import EVIDENCE_FILED
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment

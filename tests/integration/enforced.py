@@ -25,10 +25,10 @@ from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
 from claim_check.foreign.extended_client import POINTER_CLASS
 from claim_check.messages.envelope_codec import encode
-from claim_check.object_keys import object_key
 from claim_check.settings import ConsumerSettings, ProducerSettings
-from claim_check.tables import PARTITION_KEY, inbox_key
-from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
+from claim_check.spec.object_keys import object_key
+from claim_check.spec.tables import PARTITION_KEY, inbox_key
+from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.batch_calls import BATCH_CALLS
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION

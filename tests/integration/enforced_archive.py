@@ -6,12 +6,12 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.sqs import SqsQueue
 from claim_check.dead_letters.archive import ArchivedMessage
+from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.messages.delivery import Delivery
-from claim_check.object_keys import ARCHIVE_PREFIX, PAYLOAD_PREFIX
-from claim_check.tables import OPEN_INDEX
+from claim_check.spec.object_keys import ARCHIVE_PREFIX, PAYLOAD_PREFIX
+from claim_check.spec.tables import OPEN_INDEX
 from tests.integration.enforced import CaseFailed, Function, invoke, message_for
 from tests.integration.enforced_denials import OUTSIDE, Call, Calls, _every_call_on, key_of
 

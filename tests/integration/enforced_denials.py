@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from botocore.exceptions import ClientError
 
-from claim_check.object_keys import PAYLOAD_PREFIX
-from claim_check.tables import PARTITION_KEY
+from claim_check.spec.object_keys import PAYLOAD_PREFIX
+from claim_check.spec.tables import PARTITION_KEY
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 from tests.integration.enforced import TENANT, Function, message_for

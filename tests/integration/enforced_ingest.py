@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import quote_plus
 
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.ledger_table import DynamoDbLedger
 from claim_check.aws.s3 import S3ObjectStore
+from claim_check.dynamodb.client import to_dynamodb
 from claim_check.ingest.ledger import LedgerRow
-from claim_check.tables import ledger_checkpoint_key
+from claim_check.ingest.table import DynamoDbLedger
+from claim_check.spec.tables import ledger_checkpoint_key
 from claim_check_ops.local import EmbeddedAws
 from tests.integration.enforced import HIDDEN_SECONDS, CaseFailed, Function, invoke, message_for, received, record_of
 from tests.integration.enforced_denials import OUTSIDE, Call, Calls, _every_call_on

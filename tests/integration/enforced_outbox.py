@@ -8,15 +8,15 @@ from dataclasses import replace
 from typing import Final
 
 from claim_check import Event
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.outbox_table import DynamoDbOutbox
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import outbox
-from claim_check.object_keys import PAYLOAD_PREFIX, id_hash
+from claim_check.dynamodb.client import to_dynamodb
 from claim_check.outbox.items import outbox_item
+from claim_check.outbox.table import DynamoDbOutbox
 from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings
-from claim_check.tables import OPEN_INDEX, outbox_key
+from claim_check.spec.object_keys import PAYLOAD_PREFIX, id_hash
+from claim_check.spec.tables import OPEN_INDEX, outbox_key
 from claim_check_examples.orders import MAX_CENTS
 from tests.integration.enforced import TENANT, CaseFailed, Function, content, invoke
 from tests.integration.enforced_denials import OUTSIDE, Call, Calls, _every_call_on, _row, key_of

@@ -9,12 +9,12 @@ from contextlib import ExitStack, contextmanager
 from hashlib import sha256
 from typing import Any, Final
 
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.inbox_table import inbox_item
-from claim_check.consume.inbox import InboxRow
-from claim_check.object_keys import PAYLOAD_PREFIX, object_key, tenant_prefix
+from claim_check.dynamodb.client import to_dynamodb
+from claim_check.dynamodb.inbox import inbox_item
+from claim_check.inbox import InboxRow
 from claim_check.settings import ReconcilerSettings
-from claim_check.tables import OPEN_INDEX, PARTITION_KEY, InboxState, inbox_key
+from claim_check.spec.object_keys import PAYLOAD_PREFIX, object_key, tenant_prefix
+from claim_check.spec.tables import OPEN_INDEX, PARTITION_KEY, InboxState, inbox_key
 from tests.integration.enforced import TENANT, CaseFailed, Function, claim_of, invoke
 from tests.integration.enforced_denials import OUTSIDE, Call, Calls, _every_call_on, key_of
 

@@ -20,8 +20,8 @@ from claim_check.errors import ErrorCode
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope_codec import encode
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
-from claim_check.object_keys import object_key
 from claim_check.runtime import Runtime
+from claim_check.spec.object_keys import object_key
 from demo.deployment import Deployment
 from demo.documents import Documents
 from demo.waiting import wait_until

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.inbox_table import inbox_item
+from claim_check.dynamodb.client import to_dynamodb
+from claim_check.dynamodb.inbox import inbox_item
 from demo.deployment import Deployment
 from demo.direct_uploads import OUTPUT, DirectUploads
 from demo.waiting import wait_until

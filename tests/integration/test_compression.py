@@ -12,11 +12,11 @@ import urllib3
 
 from claim_check import Event
 from claim_check.aws import s3, wiring
-from claim_check.limits import MIB
 from claim_check.payloads import PayloadStore
 from claim_check.payloads.ranges import ReadAhead
 from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings, ProducerSettings, ReconcilerSettings, WebhookSettings
+from claim_check.spec.limits import MIB
 from claim_check.testing import run_exported
 from tests.support.compressed_pipeline import CONTENT, WITHOUT_WAITING, CompressedPipeline
 from tests.support.deployed import command_environment, run_command

@@ -15,11 +15,11 @@ from typing import Any
 
 import pytest
 
-from claim_check import object_keys
 from claim_check.aws.s3 import S3ObjectStore
-from claim_check.limits import GIB
 from claim_check.settings import ConsumerSettings
-from claim_check.tables import PARTITION_KEY, inbox_key
+from claim_check.spec import object_keys
+from claim_check.spec.limits import GIB
+from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.evidence import EVIDENCE_FILED
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import variables_of

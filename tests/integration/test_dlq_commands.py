@@ -16,17 +16,17 @@ from typing import Any
 import pytest
 
 from claim_check import Claim, Event
-from claim_check.aws.archive import S3DeadLetterArchive
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.inbox_table import inbox_row
 from claim_check.aws.sqs import SqsQueue
 from claim_check.aws.wiring import producer
-from claim_check.consume.inbox import InboxRow
 from claim_check.dead_letters.archive import ArchivedMessage
+from claim_check.dead_letters.bucket import S3DeadLetterArchive
+from claim_check.dynamodb.client import from_dynamodb
+from claim_check.dynamodb.inbox import inbox_row
 from claim_check.errors import ErrorCode
+from claim_check.inbox import InboxRow
 from claim_check.messages.delivery import Delivery
 from claim_check.runtime import Runtime
-from claim_check.tables import PARTITION_KEY, inbox_key
+from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.documents import document_key
 from demo.deployment import Deployment
 from demo.waiting import wait_until

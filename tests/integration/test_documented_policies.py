@@ -19,12 +19,12 @@ from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 
 from claim_check.aws import wiring
-from claim_check.aws.dynamodb import to_dynamodb
 from claim_check.aws.session import Clients
-from claim_check.object_keys import tenant_prefix
+from claim_check.dynamodb.client import to_dynamodb
 from claim_check.outbox.items import outbox_item
 from claim_check.runtime import Runtime
 from claim_check.settings import DeadLetterSettings, OutboxSettings, WebhookSettings
+from claim_check.spec.object_keys import tenant_prefix
 from claim_check_cdk import (
     ArchiveOptions,
     ClaimCheckPipeline,

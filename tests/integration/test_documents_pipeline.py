@@ -11,15 +11,15 @@ from typing import Any
 import pytest
 
 from claim_check import Claim, Event, Producer
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.inbox_table import inbox_row
 from claim_check.aws.wiring import producer
-from claim_check.consume.inbox import InboxRow
+from claim_check.dynamodb.client import from_dynamodb
+from claim_check.dynamodb.inbox import inbox_row
 from claim_check.errors import ErrorCode
+from claim_check.inbox import InboxRow
 from claim_check.publish.invocation import MAX_PAYLOAD_BYTES
 from claim_check.runtime import Runtime
-from claim_check.tables import PARTITION_KEY, inbox_key
-from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED
+from claim_check.spec.tables import PARTITION_KEY, inbox_key
+from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED
 from claim_check_examples.documents import UnreadableFile, document_key
 from demo.deployment import Deployment
 from demo.waiting import wait_until

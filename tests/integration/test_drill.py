@@ -2,7 +2,7 @@
 
 import pytest
 
-from claim_check.limits import KIB, MIB
+from claim_check.spec.limits import KIB, MIB
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.report import Moved, Report
 from demo.counting_proxy import Read, peak

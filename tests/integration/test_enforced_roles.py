@@ -21,7 +21,7 @@ import pytest
 
 from claim_check.aws.tenants import tenant_objects
 from claim_check.errors import AccessDenied, ReadRefused
-from claim_check.object_keys import tenant_prefix
+from claim_check.spec.object_keys import tenant_prefix
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
 from demo.deployment import DOCUMENTS_TABLE, WALLET_TABLE, find_deployment

@@ -16,10 +16,8 @@ from botocore.client import BaseClient
 
 from claim_check import Event, Message
 from claim_check.aws import wiring
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
 from claim_check.aws.session import Clients
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.object_keys import key_hash, object_key, tenant_prefix
 from claim_check.runtime import Runtime
 from claim_check.settings import (
     ConsumerSettings,
@@ -29,8 +27,10 @@ from claim_check.settings import (
     RelaySettings,
     WebhookSettings,
 )
+from claim_check.spec.object_keys import key_hash, object_key, tenant_prefix
 from claim_check.webhooks import delivery_id
 from claim_check.webhooks.endpoints import Endpoint
+from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from tests.support.deployed import command_environment, run_command

@@ -8,13 +8,14 @@ from aws_cdk import aws_iam as iam
 from aws_cdk.assertions import Template
 from botocore.exceptions import ClientError
 
-from claim_check import EventStates, tables
-from claim_check.aws.dynamodb import get_item
-from claim_check.aws.inbox_table import DynamoDbInbox
+from claim_check import EventStates
 from claim_check.aws.session import shared
 from claim_check.aws.stacks import state_variables
+from claim_check.dynamodb.client import get_item
+from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.errors import InvalidSetting, ReadRefused
 from claim_check.settings import PRODUCER_OUTPUT
+from claim_check.spec import tables
 from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID

@@ -26,13 +26,13 @@ import urllib3
 
 from claim_check import Event, PermanentError, RetryLater
 from claim_check.aws import wiring
-from claim_check.aws.postgres import database
 from claim_check.aws.session import shared
 from claim_check.messages.delivery import from_api
-from claim_check.object_keys import id_hash
 from claim_check.outbox.rows import OutboxRow
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.object_keys import id_hash
+from claim_check.sql.connecting import database
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.dlq.redrive import Redrive
 from claim_check_ops.ui.server import serve

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from claim_check import Event, Producer, Published
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.inbox_table import inbox_row
 from claim_check.aws.wiring import producer
+from claim_check.dynamodb.client import from_dynamodb
+from claim_check.dynamodb.inbox import inbox_row
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime
-from claim_check.tables import PARTITION_KEY, inbox_key
+from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment
 from demo.waiting import wait_until

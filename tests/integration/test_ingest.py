@@ -12,11 +12,11 @@ from urllib.parse import quote_plus
 
 import pytest
 
-from claim_check.aws.ledger_table import DynamoDbLedger
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import ledger_reconciliation
 from claim_check.dead_letters.messages import dead_letter_reason
 from claim_check.ingest.ledger import LedgerRow
+from claim_check.ingest.table import DynamoDbLedger
 from claim_check.messages.delivery import Delivery, from_api
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime

@@ -15,15 +15,15 @@ import pytest
 from typer.testing import CliRunner
 
 from claim_check import Table
-from claim_check.aws.reconciliation import DynamoDbCheckpoint
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import ingester
 from claim_check.errors import Unavailable
 from claim_check.ingest import S3Ingester
+from claim_check.reconciliation.checkpoints import DynamoDbCheckpoint
 from claim_check.reconciliation.progress import Progress
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings
-from claim_check.tables import PARTITION_KEY, SORT_KEY, ledger_checkpoint_key
+from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, ledger_checkpoint_key
 from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until

@@ -11,8 +11,8 @@ import pytest
 from aws_cdk.assertions import Template
 
 from claim_check import Event, EventStates, Producer
-from claim_check.aws.dynamodb import from_dynamodb
 from claim_check.aws.session import USER_AGENT, shared
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.settings import PRODUCER_OUTPUT
 from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, DomainTable
 from tests.support.lambda_runtime import PYTHON, Invocation, RunningFunction, running_function

@@ -13,11 +13,11 @@ from aws_cdk import aws_iam as iam
 from aws_cdk.assertions import Template
 from botocore.exceptions import ClientError
 
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item
-from claim_check.consume.inbox import RERUN, Inbox
+from claim_check.dynamodb.client import to_dynamodb
+from claim_check.dynamodb.inbox import DynamoDbInbox, inbox_item
 from claim_check.errors import ClaimCheckError, ReadRefused
-from claim_check.tables import OPEN_INDEX
+from claim_check.inbox import RERUN, Inbox
+from claim_check.spec.tables import OPEN_INDEX
 from claim_check_cdk import InboxTable
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID

@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from claim_check import object_keys, tables
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.outbox_table import DynamoDbOutbox
-from claim_check.limits import DAY_SECONDS
+from claim_check.dynamodb.client import to_dynamodb
 from claim_check.outbox.items import outbox_item
 from claim_check.outbox.relay import TOO_OLD
+from claim_check.outbox.table import DynamoDbOutbox
+from claim_check.spec import object_keys, tables
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check_examples.orders import ORDER_PLACED, Order
 from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws

@@ -5,8 +5,8 @@ import time
 import aws_cdk as cdk
 from aws_cdk import aws_dynamodb as dynamodb
 
-from claim_check.aws.outbox_table import DynamoDbOutbox
 from claim_check.aws.session import Clients
+from claim_check.outbox.table import DynamoDbOutbox
 from claim_check.runtime import Runtime
 from claim_check_cdk import ClaimCheckPipeline, Outbox
 from demo.waiting import wait_until

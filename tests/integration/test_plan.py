@@ -23,14 +23,14 @@ from benchmarks.orders import order_event
 from benchmarks.pipeline import Pipeline
 from benchmarks.write_units import WriteUnits
 from claim_check.aws import wiring
-from claim_check.aws.inbox_table import STEADY_SECONDS
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.aws.session import Clients
+from claim_check.dynamodb.inbox import STEADY_SECONDS
 from claim_check.dynamodb.writes import Table
-from claim_check.limits import DAY_SECONDS, GIB, KIB, MIB
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, memory_for_payloads
+from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan.costs import costs
 from claim_check_ops.plan.workload import Workload, fits_inline

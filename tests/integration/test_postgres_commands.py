@@ -19,11 +19,11 @@ import pytest
 
 from claim_check import Event, Message
 from claim_check.aws import wiring
-from claim_check.aws.postgres import database
 from claim_check.aws.session import Clients
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, OutboxSettings, ProducerSettings, ReconcilerSettings, RelaySettings
 from claim_check.sql import Transaction
+from claim_check.sql.connecting import database
 from claim_check_ops import verify
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.local import EmbeddedAws

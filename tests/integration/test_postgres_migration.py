@@ -7,7 +7,7 @@ import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_secretsmanager as secretsmanager
 
-from claim_check.aws import postgres
+from claim_check.sql import connecting as postgres
 from claim_check_cdk import ClaimCheckPipeline, PostgresStore
 from claim_check_cdk.extensions.postgres_migration import PostgresMigration
 from claim_check_cdk.packaging import bundling

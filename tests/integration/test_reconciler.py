@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.inbox_table import inbox_item
-from claim_check.consume.inbox import InboxRow
-from claim_check.object_keys import key_hash, object_key
-from claim_check.tables import InboxState, inbox_key
+from claim_check.dynamodb.client import to_dynamodb
+from claim_check.dynamodb.inbox import inbox_item
+from claim_check.inbox import InboxRow
+from claim_check.spec.object_keys import key_hash, object_key
+from claim_check.spec.tables import InboxState, inbox_key
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment
 from demo.waiting import wait_until

@@ -7,7 +7,7 @@ import aws_cdk as cdk
 import psycopg
 import pytest
 
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 from claim_check.testing import run
 from claim_check_examples.sales import TABLES, handle
 from claim_check_ops.local import EmbeddedAws

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from claim_check import Event
-from claim_check.aws.inbox_table import DynamoDbInbox
 from claim_check.aws.wiring import producer
+from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check_examples.documents import UnreadableFile

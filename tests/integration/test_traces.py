@@ -23,10 +23,10 @@ from claim_check.aws.wiring import consumer, outbox, producer, relay
 from claim_check.consume.processor import Handler
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.messages.delivery import Delivery
-from claim_check.object_keys import id_hash
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, Destination, ProducerSettings, RelaySettings
-from claim_check.tables import outbox_key
+from claim_check.spec.object_keys import id_hash
+from claim_check.spec.tables import outbox_key
 from claim_check_examples.documents import UnreadableFile
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment

@@ -13,7 +13,6 @@ import aws_cdk as cdk
 import pytest
 
 from claim_check import Event
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
 from claim_check.errors import ErrorCode
@@ -21,6 +20,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import PRODUCER_OUTPUT, ProducerSettings, WebhookSettings
 from claim_check.webhooks import delivery_id
 from claim_check.webhooks.endpoints import Endpoint
+from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_cdk import WebhookDelivery
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION

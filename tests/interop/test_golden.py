@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from claim_check import object_keys
 from claim_check.foreign.extended_client import read
 from claim_check.messages.delivery import from_lambda
 from claim_check.messages.event import Event
 from claim_check.metrics import Metric
-from claim_check.wire_format import FOREIGN_ATTRIBUTES
+from claim_check.spec import object_keys
+from claim_check.spec.wire_format import FOREIGN_ATTRIBUTES
 from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, ForeignWorld, identity_of
 from tests.support.harness import EVENT_TYPE, TENANT
 

@@ -12,11 +12,12 @@ import jsonschema
 import pytest
 from botocore import xform_name
 
-from claim_check import Claim, Event, InvalidEvent, wire_format
+from claim_check import Claim, Event, InvalidEvent
 from claim_check.aws import wiring
 from claim_check.messages.envelope_codec import decode
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
+from claim_check.spec import wire_format
 from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.make import make
 from tests.support.pages import DOCS, ROOT

@@ -12,7 +12,6 @@ from unittest.mock import Mock
 
 from claim_check.aws import wiring
 from claim_check.errors import Unavailable
-from claim_check.limits import DAY_SECONDS
 from claim_check.outbox.failed import FailedRows
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
@@ -24,8 +23,9 @@ from claim_check.settings import (
     ReconcilerSettings,
     WebhookSettings,
 )
+from claim_check.spec.limits import DAY_SECONDS
+from claim_check.spec.wire_format import ENDPOINT, OrdinaryDomainRef
 from claim_check.webhooks.https import Answer
-from claim_check.wire_format import ENDPOINT, OrdinaryDomainRef
 from claim_check_ops import ingest, outbox, reconcile, send, webhooks
 from claim_check_ops.catch_up import command as catch_up
 from claim_check_ops.dlq.announcement import Announcement

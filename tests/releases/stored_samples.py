@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 from claim_check import Event
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
-from claim_check.consume.inbox import Inbox
 from claim_check.errors import Unavailable
+from claim_check.inbox import Inbox
 from claim_check.sql import Connection, Database
 from claim_check.sql.migrations import migrate
 from claim_check.webhooks.endpoints import Endpoint

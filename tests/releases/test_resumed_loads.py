@@ -15,7 +15,7 @@ from typing_extensions import TypeAliasType
 
 from claim_check import Event
 from claim_check.aws import wiring
-from claim_check.aws.dynamodb import from_dynamodb
+from claim_check.dynamodb.client import from_dynamodb
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
 from demo.waiting import wait_until

@@ -6,15 +6,15 @@ import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from claim_check.consume.message import Message
 from claim_check.dead_letters.archive import ArchivedMessage, decode_archived
 from claim_check.dead_letters.archive_job import DeadLetterJob
 from claim_check.dead_letters.messages import dead_letter_reason, redriven_copy
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import PermanentError
-from claim_check.limits import DAY_SECONDS
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import Delivery
 from claim_check.settings import DeadLetterSettings
+from claim_check.spec.limits import DAY_SECONDS
 from tests.support.dead_letters import dead_letter_copy
 from tests.support.fakes.archive import FakeArchive
 from tests.support.fakes.inbox_reader import FakeInboxReader

@@ -9,8 +9,6 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any, TypeAlias
 
-from claim_check import object_keys
-from claim_check.consume.message import Message
 from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
@@ -20,13 +18,15 @@ from claim_check.errors import (
     PublishError,
     Unavailable,
 )
+from claim_check.handler.message import Message
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim
-from claim_check.object_keys import METADATA_SHA256
 from claim_check.payloads.objects import WriteConflict
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
+from claim_check.spec import object_keys
+from claim_check.spec.object_keys import METADATA_SHA256
 from claim_check.testing.faults import Crash, Faults, When
 from claim_check.testing.inbox import InMemoryInbox
 from tests.support.effort import boundaries_of

@@ -10,7 +10,7 @@ import pandas as pd
 import pypdf
 from PIL import Image
 
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 
 
 def noise(size):

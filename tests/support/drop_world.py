@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 from urllib.parse import quote_plus
 
 from claim_check import Table
-from claim_check.foreign.drop_processor import DropProcessor
-from claim_check.foreign.repeated_uploads import RepeatedUploads
+from claim_check.drops.processor import DropProcessor
+from claim_check.drops.repeated_uploads import RepeatedUploads
 from claim_check.settings import DropLocation
 from claim_check.testing.uploads import DROPS, ListedObjects
 from tests.support.fakes.inbox_reader import FakeInboxReader

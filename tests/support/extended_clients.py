@@ -10,13 +10,13 @@ from typing import Any
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import consumer, producer
 from claim_check.consume.batch import Consumer
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import from_api
 from claim_check.publish.producer import Producer
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ForeignMessages, ProducerSettings, WireFormat
-from claim_check.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY
+from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY
 from claim_check_ops.local import EmbeddedAws
 from demo.extended_client import sns_client, sqs_client
 from tests.support.fakes.telemetry import RecordedTelemetry

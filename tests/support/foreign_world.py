@@ -8,16 +8,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from claim_check import tables
 from claim_check.consume.batch import Consumer
-from claim_check.consume.inbox import InboxRow
 from claim_check.consume.processor import Handler
 from claim_check.foreign.extended_client import POINTER_CLASS
+from claim_check.inbox import InboxRow
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
 from claim_check.settings import ForeignMessages, WireFormat
-from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
+from claim_check.spec import tables
+from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
 from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, Fakes, documents
 
 FOREIGN_BUCKET = "old-clients"

@@ -7,9 +7,9 @@ import importlib
 from botocore.loaders import JSONFileLoader, create_loader
 
 _MODULES = (
-    "claim_check.aws.inbox_table",
-    "claim_check.aws.outbox_table",
-    "claim_check.aws.postgres",
+    "claim_check.dynamodb.inbox",
+    "claim_check.outbox.table",
+    "claim_check.sql.connecting",
     "claim_check.aws.powertools",
     "claim_check.consume.batch",
     "claim_check.worker.loop",

@@ -6,8 +6,8 @@ import uuid
 from dataclasses import replace
 from typing import Any
 
-from claim_check.consume.inbox import InboxRow
-from claim_check.tables import InboxState
+from claim_check.inbox import InboxRow
+from claim_check.spec.tables import InboxState
 
 NOW = 1_783_332_930.25
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Any, TypeAlias
 
-from claim_check.consume.inbox import Guard, InboxRow, Lease
+from claim_check.inbox import Guard, InboxRow, Lease
 from claim_check.messages.envelope_codec import decode
 from claim_check.testing.faults import Crash, When
 from claim_check.testing.inbox import InMemoryInbox

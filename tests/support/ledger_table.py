@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from claim_check.aws.session import Clients
-from claim_check.tables import PARTITION_KEY, SORT_KEY
+from claim_check.spec.tables import PARTITION_KEY, SORT_KEY
 
 
 def create_ledger(clients: Clients, name: str) -> None:

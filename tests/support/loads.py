@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager
 
 from claim_check import Event, Table, sql
 from claim_check.aws import wiring
-from claim_check.aws.dynamodb import from_dynamodb
+from claim_check.dynamodb.client import from_dynamodb
 from tests.support.stored_data import CONSUMER, EVENT_TYPE, TENANT, Pipeline
 
 REGIONS = 7

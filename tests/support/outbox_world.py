@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from claim_check import object_keys, tables
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Table
 from claim_check.messages.delivery import MessageQueue
@@ -22,6 +21,7 @@ from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
 from claim_check.runtime import Runtime
 from claim_check.settings import Destination, OnPoison, ProducerSettings, RelaySettings
+from claim_check.spec import object_keys, tables
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.objects import InMemoryObjects

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from claim_check.consume.message import Message
 from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     Unavailable,
 )
+from claim_check.handler.message import Message
 from tests.support.harness import (
     BUCKET,
     DOCUMENTS,

@@ -37,15 +37,15 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import NamedTuple
 
-from claim_check import tables
-from claim_check.consume.inbox import Guard, Inbox, InboxRow, Lease, Refused, Taken, Verdict, may_take, taken
-from claim_check.consume.inbox.rows import Position
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ErrorCode, LostLease
+from claim_check.inbox import Guard, Inbox, InboxRow, Lease, Refused, Taken, Verdict, may_take, taken
+from claim_check.inbox.rows import Position
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Inline
-from claim_check.tables import InboxState
+from claim_check.spec import tables
+from claim_check.spec.tables import InboxState
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.inbox import InMemoryInbox
 

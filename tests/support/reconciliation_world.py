@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from claim_check import object_keys, tables
-from claim_check.consume.inbox import InboxRow
+from claim_check.inbox import InboxRow
 from claim_check.outbox.rows import OutboxRow
 from claim_check.reconciliation import Finding, PayloadReconciliation, Report
 from claim_check.settings import ReconcilerSettings
-from claim_check.tables import InboxState, OutboxState
+from claim_check.spec import object_keys, tables
+from claim_check.spec.tables import InboxState, OutboxState
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.objects import InMemoryObjects

@@ -1,6 +1,6 @@
 """Helpers for tests in which several messages download to one path."""
 
-from claim_check.consume import paths
+from claim_check.sharing import paths
 from tests.support.worker_world import wait_for
 
 

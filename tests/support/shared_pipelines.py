@@ -7,9 +7,9 @@ import uuid
 
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
-from claim_check.object_keys import id_hash
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings, RelaySettings
+from claim_check.spec.object_keys import id_hash
 from claim_check_ops.shell.aws import get_queue
 from tests.support import deployed
 from tests.support.tables import create_table

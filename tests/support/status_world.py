@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from claim_check import tables
 from claim_check.aws import wiring
-from claim_check.consume.inbox import InboxRow
-from claim_check.tables import InboxState
+from claim_check.inbox import InboxRow
+from claim_check.spec import tables
+from claim_check.spec.tables import InboxState
 from claim_check.testing.clock import START
 from claim_check_ops.cli import app
 from claim_check_ops.shell import aws

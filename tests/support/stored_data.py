@@ -19,15 +19,16 @@ from psycopg.types.json import Jsonb
 from typer.testing import CliRunner
 
 from claim_check import Event, PermanentError, settings
-from claim_check.aws import postgres, wiring
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
+from claim_check.aws import wiring
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.sqs import SqsQueue
 from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.sweep import Sweep
 from claim_check.runtime import Runtime
+from claim_check.sql import connecting as postgres
 from claim_check.webhooks.https import Answer
+from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.cli import app
 from tests.support.fakes.telemetry import RecordedTelemetry
 

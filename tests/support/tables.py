@@ -6,7 +6,7 @@ import uuid
 from typing import Any
 
 from claim_check.aws.session import Clients
-from claim_check.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY
+from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY
 
 REGION = "us-east-1"
 

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from claim_check.limits import GIB
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
 from claim_check.settings import UploadSettings
+from claim_check.spec.limits import GIB
 from claim_check.uploads.api import CONFIRM_ROUTE, GRANT_ROUTE, UploadApi
 from claim_check.uploads.grants import Grant, Uploads
 from tests.support.fakes.upload_store import FakeUploadStore

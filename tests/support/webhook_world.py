@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from claim_check.consume.batch import Consumer
-from claim_check.limits import WEBHOOK_DELAYS
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
+from claim_check.spec.limits import WEBHOOK_DELAYS
 from claim_check.webhooks import Webhooks, signature, signing_secrets
 from claim_check.webhooks.https import Answer
 from tests.support.fakes.webhooks import InMemoryEndpoints

@@ -15,10 +15,10 @@ from typing import Any
 
 from claim_check import Event
 from claim_check.aws import wiring as aws
-from claim_check.aws.dynamodb import from_dynamodb
-from claim_check.aws.inbox_table import inbox_row
 from claim_check.aws.session import Clients
-from claim_check.consume.inbox import InboxRow
+from claim_check.dynamodb.client import from_dynamodb
+from claim_check.dynamodb.inbox import inbox_row
+from claim_check.inbox import InboxRow
 from claim_check.settings import ProducerSettings
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from claim_check.object_keys import PAYLOAD_PREFIX
+from claim_check.spec.object_keys import PAYLOAD_PREFIX
 from claim_check_cdk.buckets.payload_bucket import PayloadBucket
 
 

@@ -10,7 +10,13 @@ from aws_cdk import aws_ecs as ecs
 from aws_cdk import aws_logs as logs
 from constructs import Construct
 
-from claim_check.limits import GIB, MIB, SQS_MAX_BATCH_ENTRIES, SQS_MAX_VISIBILITY_SECONDS, WORKER_VISIBILITY_SECONDS
+from claim_check.spec.limits import (
+    GIB,
+    MIB,
+    SQS_MAX_BATCH_ENTRIES,
+    SQS_MAX_VISIBILITY_SECONDS,
+    WORKER_VISIBILITY_SECONDS,
+)
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.tokens import is_token, known_bytes, known_seconds

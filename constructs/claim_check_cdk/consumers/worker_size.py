@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass, replace
 from typing import Final
 
-from claim_check.limits import GIB, MIB
+from claim_check.spec.limits import GIB, MIB
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.consumers.queue_consumer import FunctionSize
 from claim_check_cdk.functions.sizing import Sizing, fix_for_size, ways_to_need_less

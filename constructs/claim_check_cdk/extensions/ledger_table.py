@@ -8,7 +8,7 @@ from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from constructs import Construct
 
-from claim_check.tables import PARTITION_KEY, SORT_KEY, TTL
+from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, TTL
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.stores.retained_table import RetainedTable
 from claim_check_cdk.stores.tables import make_table

@@ -19,15 +19,15 @@ from aws_cdk import aws_secretsmanager as secretsmanager
 from aws_cdk import aws_sns as sns
 from constructs import Construct
 
-from claim_check.limits import (
+from claim_check.settings import InlineMode, ProducerSettings, WebhookSettings
+from claim_check.spec.limits import (
     MAX_RETRY_DELAY_SECONDS,
     SQS_MAX_BATCH_ENTRIES,
     WEBHOOK_DELAYS,
     WEBHOOK_RETRY_AFTER_SECONDS,
 )
-from claim_check.settings import InlineMode, ProducerSettings, WebhookSettings
-from claim_check.tables import PARTITION_KEY, SORT_KEY, TTL
-from claim_check.wire_format import Compression
+from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, TTL
+from claim_check.spec.wire_format import Compression
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import HOUR, format_seconds

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, describe
 from claim_check_cdk.functions.handler_code import HandlerCode

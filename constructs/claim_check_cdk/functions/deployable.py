@@ -8,7 +8,7 @@ from typing import Final
 from aws_cdk import aws_lambda as lambda_
 
 from claim_check import settings
-from claim_check.environment import Settings
+from claim_check.spec.environment import Settings
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.functions import check_settings, check_variables_size
 from claim_check_cdk.rules.settings import check_deployments

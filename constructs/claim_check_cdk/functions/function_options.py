@@ -11,8 +11,8 @@ from aws_cdk import PhysicalName
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
-from claim_check.environment import SETTING_PREFIX
 from claim_check.settings import OutboxSettings, ProducerSettings
+from claim_check.spec.environment import SETTING_PREFIX
 from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.stores.postgres_store import PostgresStore

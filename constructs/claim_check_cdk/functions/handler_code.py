@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from claim_check.function_names import module_and_function
+from claim_check.spec.function_names import module_and_function
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.packaging.bundling import has_function
 from claim_check_cdk.packaging.code_folders import how_to_find, importable_names, is_root, named

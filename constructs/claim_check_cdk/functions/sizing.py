@@ -10,7 +10,8 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-from claim_check.limits import (
+from claim_check.settings import PayloadAccess
+from claim_check.spec.limits import (
     DEFAULT_MEMORY_MIB,
     FUNCTION_BASE_MEMORY_MIB,
     LAMBDA_MAX_MEMORY_MIB,
@@ -19,7 +20,6 @@ from claim_check.limits import (
     MIB,
     STREAM_BYTES_PER_RECORD,
 )
-from claim_check.settings import PayloadAccess
 
 COMFORTABLE_MEMORY_MIB: Final = DEFAULT_MEMORY_MIB
 """The lowest computed memory size. Lambda allocates CPU in proportion to memory, so less would be slow."""

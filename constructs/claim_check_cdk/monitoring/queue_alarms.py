@@ -7,8 +7,8 @@ from typing import Final
 
 from aws_cdk import aws_sqs as sqs
 
-from claim_check.limits import SQS_MAX_IN_FLIGHT
 from claim_check.metrics import Metric
+from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
 from claim_check_cdk.base.durations import HOUR, format_seconds
 from claim_check_cdk.monitoring.alarm_set import (
     HOURLY_GAP,

@@ -11,7 +11,7 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
-from claim_check.limits import SQS_MAX_MESSAGE_BYTES, SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
+from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES, SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, format_seconds
 from claim_check_cdk.base.findings import report_at_synth

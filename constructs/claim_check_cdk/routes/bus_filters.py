@@ -12,7 +12,7 @@ from aws_cdk import Stack
 from aws_cdk import aws_sns as sns
 from constructs import Construct
 
-from claim_check.wire_format import COMPRESSED_ENVELOPE_VERSION, ENVELOPE_VERSION, FOR_ALL_ENDPOINTS
+from claim_check.spec.wire_format import COMPRESSED_ENVELOPE_VERSION, ENVELOPE_VERSION, FOR_ALL_ENDPOINTS
 from claim_check_cdk.base.findings import report_at_synth
 from claim_check_cdk.routes.filter_syntax import OR, is_unknown
 

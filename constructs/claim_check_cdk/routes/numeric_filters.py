@@ -8,7 +8,7 @@ from typing import Any, Final
 from aws_cdk import Stack
 from constructs import Construct
 
-from claim_check.wire_format import ATTRIBUTE_LEGACY_PAYLOAD_SIZE, ATTRIBUTE_PAYLOAD_SIZE
+from claim_check.spec.wire_format import ATTRIBUTE_LEGACY_PAYLOAD_SIZE, ATTRIBUTE_PAYLOAD_SIZE
 from claim_check_cdk.base.findings import report_at_synth
 from claim_check_cdk.routes.filter_syntax import OR, is_unknown
 

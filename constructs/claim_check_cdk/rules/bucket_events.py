@@ -8,7 +8,7 @@ from typing import Final
 
 from aws_cdk import Token
 
-from claim_check.limits import (
+from claim_check.spec.limits import (
     EVENTBRIDGE_MAX_WILDCARD_RULES,
     EVENTBRIDGE_PATTERN_CHARACTERS,
     S3_NOTIFICATIONS_PER_BUCKET,

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from claim_check.environment import SETTING_PREFIX, Settings
 from claim_check.settings import (
     PRODUCER_OUTPUT,
     WORKER_OUTPUT,
@@ -14,6 +13,7 @@ from claim_check.settings import (
     IngestSettings,
     RelaySettings,
 )
+from claim_check.spec.environment import SETTING_PREFIX, Settings
 from claim_check_cdk.rules.queues import QUEUE
 from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError, parse_json
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 from typing import Final
 
 from claim_check import settings
-from claim_check.environment import SETTING_PREFIX, Settings
 from claim_check.errors import InvalidSetting
-from claim_check.limits import (
+from claim_check.spec.environment import SETTING_PREFIX, Settings
+from claim_check.spec.limits import (
     FUNCTION_BASE_MEMORY_MIB,
     LAMBDA_MAX_ENV_BYTES,
     LAMBDA_MIN_TEMP_MIB,

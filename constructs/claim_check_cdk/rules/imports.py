@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from claim_check.function_names import module_and_function, names_a_function
 from claim_check.settings import ConsumerSettings, IngestSettings
+from claim_check.spec.function_names import module_and_function, names_a_function
 from claim_check_cdk.base.findings import Severity
 from claim_check_cdk.packaging.bundling import RUNTIME_PACKAGE, Bundle
 from claim_check_cdk.packaging.code_folders import child_with, importable_names, parent_with, portable_path, source_of

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS
+from claim_check.spec.limits import SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.rules.aliases import ALIAS, VERSION
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.queues import QUEUE, check_visibility, number_of

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final
 
-from claim_check.object_keys import PAYLOAD_PREFIX
 from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
+from claim_check.spec.object_keys import PAYLOAD_PREFIX
 from claim_check_cdk.rules.deployed_names import arn_of, matches, sample_of
 from claim_check_cdk.rules.deployments import Deployment
 from claim_check_cdk.rules.findings import Finding, rule

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from aws_cdk import aws_sqs as sqs
 
-from claim_check.limits import SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
+from claim_check.spec.limits import SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.retention_plan import RetentionPlan
 from claim_check_cdk.rules.queues import DEAD_LETTER_TARGET, QUEUE, at_most
 from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from claim_check.errors import InvalidSetting
-from claim_check.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 from claim_check_cdk.rules.deployed_names import sample_of
 from claim_check_cdk.rules.deployments import Deployment
 from claim_check_cdk.rules.findings import Finding

@@ -6,7 +6,7 @@ import re
 from functools import lru_cache
 from typing import Final
 
-from claim_check.domains import AWS_DOMAIN
+from claim_check.spec.domains import AWS_DOMAIN
 
 _REGION: Final = r"([a-z]+(?:-[a-z]+)+-\d+)"
 _DOMAIN: Final = rf"(?:{AWS_DOMAIN}|api\.aws|api\.amazonwebservices\.(?:com\.cn|eu))"  # with the dual-stack ones

@@ -19,7 +19,7 @@ from claim_check.aws.failures import code_of, credentials_fix, credentials_outag
 from claim_check.aws.forks import refresh_per_process
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.errors import AccessDenied, Unavailable
-from claim_check.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
+from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 
 if TYPE_CHECKING:
     from mypy_boto3_sts import STSClient

@@ -10,7 +10,7 @@ from claim_check.aws import wiring
 from claim_check.settings import ProducerSettings, WebhookSettings
 
 if TYPE_CHECKING:
-    from claim_check.consume.message import Message
+    from claim_check.handler.message import Message
     from claim_check.webhooks import Webhooks
 
 

@@ -19,8 +19,8 @@ from claim_check.errors import (
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim, UnverifiedClaim
-from claim_check.object_keys import parse_object_key
 from claim_check.runtime import Runtime
+from claim_check.spec.object_keys import parse_object_key
 
 if TYPE_CHECKING:
     from claim_check.foreign.decoder import Translate
@@ -42,7 +42,7 @@ def read(
     Returns:
         A `Reading` that holds the decoded envelope. If a check failed, its ``error`` field says why. For an S3
         notification that lists no files or several files, the envelope and the error are both None.
-        `claim_check.foreign.drop_processor` handles such notifications.
+        `claim_check.drops.processor` handles such notifications.
     """
     envelope = None
     try:
@@ -69,7 +69,7 @@ def _decode(
     delivery: Delivery, settings: ConsumerSettings, runtime: Runtime, translate: Translate | None
 ) -> Envelope | None:
     if settings.load_from:
-        from claim_check.foreign import drops  # shortens the cold start of other consumers
+        from claim_check.drops import notifications as drops  # shortens the cold start of other consumers
 
         files = drops.files_in(delivery)
         if files is not None:

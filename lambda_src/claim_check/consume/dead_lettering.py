@@ -13,12 +13,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.consume.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED
 from claim_check.errors import PublishError, Unavailable
-from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_fifo, json_attributes, reason_attributes
 from claim_check.messages.json_fields import format_time
-from claim_check.wire_format import (
+from claim_check.messages.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED
+from claim_check.spec.limits import KIB, SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
+from claim_check.spec.wire_format import (
     ATTRIBUTE_DEAD_LETTERED,
     ATTRIBUTE_NODE_POINTER,
     ATTRIBUTE_REDRIVE,

@@ -14,8 +14,8 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from claim_check.backoff import DEFAULT_BACKOFF, receive_count_for
-from claim_check.limits import DEFAULT_MAX_ATTEMPTS
+from claim_check.spec.backoff import DEFAULT_BACKOFF, receive_count_for
+from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery

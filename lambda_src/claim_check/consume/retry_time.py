@@ -14,11 +14,11 @@ import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from claim_check.consume.inbox import PAUSED
 from claim_check.errors import EndpointFailed, EndpointPaused, ErrorCode, PermanentError, RetryLater
+from claim_check.inbox import PAUSED
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import Lease
+    from claim_check.inbox import Lease
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

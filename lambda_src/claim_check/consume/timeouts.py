@@ -14,17 +14,17 @@ from contextlib import contextmanager, suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from claim_check.consume.frames import frames_of
-from claim_check.consume.message_log import MessageLog
 from claim_check.consume.outcomes import Outcome
 from claim_check.errors import ConsumeError, DeadlineExceeded, LostLease, NoTurn
-from claim_check.limits import STOP_SECONDS
 from claim_check.metrics import Metric
 from claim_check.runtime import Deadline, Runtime
+from claim_check.spec.limits import STOP_SECONDS
+from claim_check.telemetry.frames import frames_of
+from claim_check.telemetry.message_log import MessageLog
 
 if TYPE_CHECKING:
-    from claim_check.consume.excuses import Excuse
     from claim_check.messages.delivery import Delivery
+    from claim_check.sharing.excuses import Excuse
 
 _Fail: TypeAlias = Callable[[Exception], Outcome]
 

@@ -12,13 +12,13 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from claim_check.consume.inbox.rows import WAITED_TOO_OFTEN
-from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS
+from claim_check.inbox.rows import WAITED_TOO_OFTEN
+from claim_check.spec.limits import SQS_MAX_VISIBILITY_SECONDS
 
 if TYPE_CHECKING:
-    from claim_check.consume.message_log import Reason
     from claim_check.messages.delivery import Delivery
     from claim_check.settings import ConsumerSettings
+    from claim_check.telemetry.message_log import Reason
 
 _SQS_MIN_RETENTION_SECONDS: Final = 60
 

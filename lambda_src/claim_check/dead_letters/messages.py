@@ -15,11 +15,11 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.dead_lettering import attribute_choices
-from claim_check.consume.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED, is_rerun, was_completed
-from claim_check.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import OutgoingMessage, is_sqs_id, reason_attributes
 from claim_check.messages.json_fields import format_time
-from claim_check.wire_format import (
+from claim_check.messages.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED, is_rerun, was_completed
+from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
+from claim_check.spec.wire_format import (
     ATTRIBUTE_REDRIVE,
     FIRST_MESSAGE_ID,
     ORIGINAL_MESSAGE_ID,

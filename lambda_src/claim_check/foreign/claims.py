@@ -11,7 +11,7 @@ from claim_check.errors import InvalidEnvelope, UnverifiedPayload
 from claim_check.foreign import spellings
 from claim_check.foreign.json_text import Fields
 from claim_check.messages.payload_kinds import UNCOMPRESSED_LENGTH
-from claim_check.wire_format import GZIP
+from claim_check.spec.wire_format import GZIP
 
 if TYPE_CHECKING:
     from claim_check.settings import ForeignMessages

@@ -16,7 +16,12 @@ from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document
 from claim_check.messages.payload_kinds import is_compressed_reference
 from claim_check.settings import TENANT_PLACEHOLDER, ForeignMessages
-from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, COMPRESSED_ENVELOPE_VERSION, TEST_PREFIX
+from claim_check.spec.wire_format import (
+    ATTRIBUTE_EVENT_TYPE,
+    ATTRIBUTE_TENANT_ID,
+    COMPRESSED_ENVELOPE_VERSION,
+    TEST_PREFIX,
+)
 
 if TYPE_CHECKING:
     from claim_check.foreign.extended_client import Received

@@ -14,7 +14,7 @@ from claim_check.foreign.extended_client import POINTER_FIELDS, is_envelope, par
 from claim_check.foreign.json_text import BYTE_ORDER_MARK
 from claim_check.messages.envelope_codec import unknown_fields
 from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim
-from claim_check.wire_format import ATTRIBUTE_CLAIM_CHECK
+from claim_check.spec.wire_format import ATTRIBUTE_CLAIM_CHECK
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery, MessageAttribute

@@ -26,7 +26,7 @@ from claim_check.foreign.extended_client import Found, Received, is_envelope, is
 from claim_check.foreign.json_text import BYTE_ORDER_MARK, Fields
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document
-from claim_check.wire_format import ATTRIBUTE_NODE_POINTER, ENVELOPE_VERSION
+from claim_check.spec.wire_format import ATTRIBUTE_NODE_POINTER, ENVELOPE_VERSION
 
 if TYPE_CHECKING:
     from claim_check.foreign.decoder import Translate

@@ -13,7 +13,7 @@ from claim_check.errors import InvalidEnvelope, PermanentError
 from claim_check.foreign.reading import for_decoder
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document, to_document
-from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, DECODED
+from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED, DECODED
 
 if TYPE_CHECKING:
     from claim_check.foreign.decoder import Translate

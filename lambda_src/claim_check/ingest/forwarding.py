@@ -12,7 +12,7 @@ from typing import Any
 
 from claim_check.errors import InvalidNotification, PublishError
 from claim_check.messages.delivery import MessageQueue, OutgoingMessage
-from claim_check.object_keys import ingest_group
+from claim_check.spec.object_keys import ingest_group
 
 
 def forward(event: Mapping[str, Any], queue: MessageQueue, *, queue_url: str) -> str:

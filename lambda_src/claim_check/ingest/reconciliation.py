@@ -13,16 +13,16 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
-from claim_check import object_keys
 from claim_check.errors import AccessDenied, Unavailable
 from claim_check.ingest.events import Seen, same_second
 from claim_check.ingest.ledger import unknown_state_of
 from claim_check.ingest.notifications import synthetic
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.messages.delivery import OutgoingMessage, SendResult, is_fifo
 from claim_check.metrics import Metric
 from claim_check.reconciliation.runs import Checkpoint, MemoryCheckpoint, Reconciliation, Run
 from claim_check.retry import Retry
+from claim_check.spec import object_keys
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from claim_check.ingest.ledger import LedgerRow, LedgerTable

@@ -40,7 +40,7 @@ from claim_check.messages.payload_kinds import (
     inline_of,
     to_reference,
 )
-from claim_check.wire_format import (
+from claim_check.spec.wire_format import (
     COMPRESSED_ENVELOPE_VERSION,
     ENVELOPE_VERSION,
     FOR_ALL_ENDPOINTS,

@@ -10,7 +10,7 @@ from pathlib import Path
 from stat import S_ISREG
 from typing import Final
 
-from claim_check.limits import KIB
+from claim_check.spec.limits import KIB
 
 _SAMPLE_BYTES: Final = 64 * KIB
 

@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from claim_check import object_keys
 from claim_check.errors import InvalidEnvelope
+from claim_check.spec import object_keys
 
 TEXT_MAX_LENGTH: Final = 1024
 """The maximum characters in an envelope's strings, other than the payload. Some of them are stored in the inbox row."""

@@ -13,7 +13,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final, NoReturn, TypeAlias
 
-from claim_check import object_keys
 from claim_check.errors import UnsupportedVersion, UntrustedReference
 from claim_check.messages.json_fields import (
     checked_object,
@@ -24,7 +23,8 @@ from claim_check.messages.json_fields import (
     sha256_field,
     text_field,
 )
-from claim_check.wire_format import (
+from claim_check.spec import object_keys
+from claim_check.spec.wire_format import (
     GZIP,
     Compression,
 )

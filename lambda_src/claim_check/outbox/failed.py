@@ -10,7 +10,7 @@ from claim_check.outbox.rows import OutboxRow, OutboxStore, own_destinations, re
 from claim_check.payloads.objects import ObjectStore
 from claim_check.runtime import Runtime
 from claim_check.settings import RelaySettings
-from claim_check.tables import OutboxState
+from claim_check.spec.tables import OutboxState
 
 Decided = Literal[
     "retried", "hurried", "discarded", "not failed", "unknown state", "of another outbox", "too old", "payload gone"

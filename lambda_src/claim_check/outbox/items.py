@@ -17,18 +17,18 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final
 
-from claim_check import tables
-from claim_check.consume.handler_transaction import duplicates_of
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
 from claim_check.errors import CommitFailed, OutboxFull, Unavailable
-from claim_check.limits import OUTBOX_GROUP_MAX_PENDING, TRANSACTION_MAX_ITEMS
+from claim_check.handler.transaction import duplicates_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.outbox.rows import OutboxRow, ended_transaction, refused_type, staged_before
 from claim_check.retry import Retry
 from claim_check.runtime import Deadline, Runtime
-from claim_check.stored_formats import FORMER_OUTBOX_STATES, current_outbox_item
-from claim_check.tables import OPEN_SHARD, OPEN_SINCE, PARTITION_KEY, TTL, UNKNOWN_FORMAT
+from claim_check.spec import tables
+from claim_check.spec.limits import OUTBOX_GROUP_MAX_PENDING, TRANSACTION_MAX_ITEMS
+from claim_check.spec.stored_formats import FORMER_OUTBOX_STATES, current_outbox_item
+from claim_check.spec.tables import OPEN_SHARD, OPEN_SINCE, PARTITION_KEY, TTL, UNKNOWN_FORMAT
 
 _ABSENT: Final = Condition(expression=f"attribute_not_exists({PARTITION_KEY})")
 _IS_FAILED, _FAILED = tables.state_condition(":failed", "FAILED", FORMER_OUTBOX_STATES)

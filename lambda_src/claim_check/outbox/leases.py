@@ -16,7 +16,7 @@ from typing import Final, Protocol, TypeVar
 from claim_check.errors import Unavailable
 from claim_check.outbox.items import Group
 from claim_check.outbox.rows import BATCH, WRITE_RETRY, OutboxRow, Run, report_if_unknown
-from claim_check.tables import OutboxState
+from claim_check.spec.tables import OutboxState
 
 READ_AHEAD: Final = 10
 """The number of a group's rows that are read in one request."""

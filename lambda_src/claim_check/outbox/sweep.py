@@ -11,7 +11,7 @@ from claim_check.errors import InfrastructureUnavailable, MalformedBatch, Unavai
 from claim_check.metrics import Metric
 from claim_check.outbox.relay import MARGIN_SECONDS, Relay
 from claim_check.outbox.rows import report_if_unknown
-from claim_check.tables import OUTBOX_GROUP_MARK, PARTITION_KEY
+from claim_check.spec.tables import OUTBOX_GROUP_MARK, PARTITION_KEY
 
 _SOURCE: Final = "aws:dynamodb"
 

@@ -25,11 +25,11 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import ChecksumMismatch
-from claim_check.limits import KIB
 from claim_check.messages.payload_kinds import Claim
-from claim_check.object_keys import METADATA_SHA256
 from claim_check.payloads.objects import can_idle
-from claim_check.wire_format import GZIP
+from claim_check.spec.limits import KIB
+from claim_check.spec.object_keys import METADATA_SHA256
+from claim_check.spec.wire_format import GZIP
 
 if TYPE_CHECKING:
     from claim_check.payloads.objects import ByteStream, OpenedObject, StoredObject

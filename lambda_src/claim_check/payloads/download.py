@@ -9,9 +9,9 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import ChecksumMismatch, Unavailable
-from claim_check.limits import MIB
 from claim_check.payloads import checksums
 from claim_check.payloads.objects import can_idle
+from claim_check.spec.limits import MIB
 
 if TYPE_CHECKING:
     from claim_check.payloads.checksums import Checksum

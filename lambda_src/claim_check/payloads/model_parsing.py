@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Final
 from pydantic import TypeAdapter, ValidationError
 
 from claim_check.errors import InvalidPayload, PayloadTooLarge
-from claim_check.limits import MIB
 from claim_check.payloads import parsing
 from claim_check.payloads.lost_values import LostValues, require_exact_integers
 from claim_check.payloads.model_memory import limited_validator
 from claim_check.payloads.nested import fields_in, leaves_of, schemas_in
+from claim_check.spec.limits import MIB
 
 if TYPE_CHECKING:
     from pydantic_core import SchemaValidator

@@ -12,8 +12,8 @@ from typing import IO, Protocol
 from urllib.parse import unquote
 
 from claim_check.errors import PublishError
-from claim_check.object_keys import METADATA_EVENT_ID
 from claim_check.payloads.checksums import Checksum
+from claim_check.spec.object_keys import METADATA_EVENT_ID
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

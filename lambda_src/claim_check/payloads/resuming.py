@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import Unavailable
-from claim_check.limits import KIB
+from claim_check.spec.limits import KIB
 
 if TYPE_CHECKING:
     from claim_check.payloads.objects import ByteStream

@@ -49,7 +49,7 @@ class StartOver(ConsumeError):
 
 
 class Paths:
-    """The paths that a payload is saved to, if nobody competes for them. Consumers use `claim_check.consume.paths`."""
+    """The paths that a payload is saved to, if nobody competes for them. Consumers use `claim_check.sharing.paths`."""
 
     def reserve(self, path: Path, *, before_waiting: Callable[[], None], in_transaction: bool) -> None:
         """Reserve a path, waiting while another message has it. Raise `StartOver` if that may be a deadlock."""
@@ -70,7 +70,7 @@ class Paths:
 
 
 class Room:
-    """An unlimited budget of memory and disk space. Consumers use `claim_check.consume.permits.Permit` instead."""
+    """An unlimited budget of memory and disk space. Consumers use `claim_check.sharing.permits.Permit` instead."""
 
     concurrency = 1
     unshared_memory = 0

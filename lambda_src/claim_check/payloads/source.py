@@ -17,11 +17,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import IO, Final, Literal, NoReturn, TypeAlias
 
-from claim_check.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.event import Content
 from claim_check.payloads.handover import borrowed, explaining_errors
 from claim_check.payloads.sections import CHUNK_BYTES, Part, Section, check_size, section_of
 from claim_check.payloads.watched_files import WatchedFile
+from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
 
 Readable: TypeAlias = Content | Section | WatchedFile
 """A payload as a caller passes it, or as `claim_check.payloads.handover.Handover` has captured it."""

@@ -15,7 +15,6 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import InvalidSetting, PublishError, Unavailable
-from claim_check.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
 from claim_check.messages.event import Content, Event, Id, guess_content_type, id_text
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.credential_errors import credential_errors_as
@@ -25,7 +24,8 @@ from claim_check.payloads.payload import Payload, verified
 from claim_check.payloads.source import opened
 from claim_check.payloads.verified_stream import VerifiedStream, open_stream
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.wire_format import Compression
+from claim_check.spec.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
+from claim_check.spec.wire_format import Compression
 
 if TYPE_CHECKING:
     from claim_check.payloads.objects import ByteStream, ObjectStore

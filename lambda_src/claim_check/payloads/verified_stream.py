@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, overload
 
 from claim_check.errors import InvalidSetting
-from claim_check.limits import KIB
 from claim_check.payloads import parsing, text
 from claim_check.payloads.download import CHUNK_BYTES, Download
 from claim_check.payloads.payload import Payload
+from claim_check.spec.limits import KIB
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from claim_check.errors import InvalidEvent
-from claim_check.limits import KIB
 from claim_check.messages.file_versions import file_version
 from claim_check.payloads.open_writers import may_be_unfinished
 from claim_check.payloads.sections import Section
+from claim_check.spec.limits import KIB
 
 _RECENT_SECONDS: Final = 3
 """How recent a write must be for the whole file to be hashed. The coarsest common timestamps, on FAT, are 2 seconds."""

@@ -15,7 +15,6 @@ from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, PublishError
-from claim_check.limits import KIB
 from claim_check.messages.event import Event, keep_id, overwritten_events
 from claim_check.messages.payload_kinds import Inline, SentInline
 from claim_check.payloads.source import Step
@@ -24,6 +23,7 @@ from claim_check.publish import batching, windows
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.preparation import Draft, Preparation, Prepared
 from claim_check.publish.sender import Answer, Published, Sender, Unpublished
+from claim_check.spec.limits import KIB
 
 WAVE: Final = 100
 """How many events are prepared together. This limits the number of orphaned objects that a crash can leave."""

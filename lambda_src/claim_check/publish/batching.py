@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES, SQS_MAX_MESSAGE_BYTES
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES, SQS_MAX_MESSAGE_BYTES
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,6 @@ from datetime import datetime
 from typing import Any, Final
 
 from claim_check.errors import EventTooLarge, InvalidEvent
-from claim_check.limits import KIB, LAMBDA_MAX_REQUEST_BYTES
 from claim_check.messages.event import ID_FIELDS, Event, shown
 from claim_check.messages.json_encoding import encode_json
 from claim_check.messages.json_fields import parse_time
@@ -27,6 +26,7 @@ from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.source import is_json_type
 from claim_check.payloads.text import START_BYTES, decoding_of
 from claim_check.publish.sender import Published
+from claim_check.spec.limits import KIB, LAMBDA_MAX_REQUEST_BYTES
 
 FIELDS_BYTES: Final = 64 * KIB
 """The space reserved in a request for the fields other than the payload."""

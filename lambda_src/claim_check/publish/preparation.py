@@ -8,9 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Final
 
-from claim_check import object_keys
 from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
-from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_event_bus, is_fifo
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
@@ -26,8 +24,10 @@ from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.runtime import Runtime, published_to
 from claim_check.settings import InlineMode, WireFormat
+from claim_check.spec import object_keys
+from claim_check.spec.limits import KIB, SQS_MAX_ATTRIBUTES
+from claim_check.spec.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, ATTRIBUTE_TRACEPARENT
 from claim_check.telemetry.spans import span, trace_context
-from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, ATTRIBUTE_TRACEPARENT
 
 SMALL_BYTES: Final = 16 * KIB
 """The largest inline payload that is prepared on the calling thread instead of in the pool."""

@@ -7,10 +7,10 @@ from contextlib import ExitStack
 from typing import Final, TypeAlias
 
 from claim_check.errors import ClaimCheckError
-from claim_check.limits import MIB
 from claim_check.messages.event import Event
 from claim_check.payloads.handover import Handover, failure_of
 from claim_check.payloads.source import Readable
+from claim_check.spec.limits import MIB
 
 WINDOW_BYTES: Final = 32 * MIB
 """A window ends once it holds this many bytes of payloads."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from claim_check.stored_formats import current_checkpoint, current_counts
+from claim_check.spec.stored_formats import current_checkpoint, current_counts
 
 
 @dataclass(slots=True, kw_only=True)

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from claim_check import tables
-from claim_check.consume.inbox import InboxReader, InboxRow
-from claim_check.object_keys import KeyParts, key_hash
+from claim_check.inbox import InboxReader, InboxRow
 from claim_check.outbox.rows import OutboxRow, OutboxStore
+from claim_check.spec import tables
+from claim_check.spec.object_keys import KeyParts, key_hash
 
 Row = InboxRow | OutboxRow
 

@@ -10,14 +10,14 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from claim_check.consume.inbox import InboxRow
 from claim_check.errors import AccessDenied, Unavailable
+from claim_check.inbox import InboxRow
 from claim_check.payloads.objects import event_id_of
 
 if TYPE_CHECKING:
-    from claim_check.object_keys import KeyParts
     from claim_check.outbox.rows import OutboxRow
     from claim_check.payloads.objects import ListedObject, ObjectReader
+    from claim_check.spec.object_keys import KeyParts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,7 +7,7 @@ from sys import getsizeof
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from claim_check.errors import InvalidPayload, PayloadTooLarge
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 
 if TYPE_CHECKING:
     from claim_check.payloads.payload import Payload

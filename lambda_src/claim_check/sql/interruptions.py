@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 import psycopg
 
-from claim_check.consume.commit import CommitUnavailable, Deadlock, TransactionConflict
 from claim_check.errors import ConsumeError, DeadlineExceeded
+from claim_check.handler.commit import CommitUnavailable, Deadlock, TransactionConflict
 from claim_check.sql.database import CONFLICTS, code_of, is_lost, is_outage
 
 if TYPE_CHECKING:

@@ -1,4 +1,4 @@
-"""The advisory lock that extends a turn to all of a consumer's processes. See `claim_check.consume.turns`.
+"""The advisory lock that extends a turn to all of a consumer's processes. See `claim_check.sharing.turns`.
 
 The lock is held by a transaction of its own, which also works behind a proxy. In the handler's transaction, it would
 fix the snapshot too early for ``SET TRANSACTION`` and ``LOCK TABLE``.
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import psycopg
 
 if TYPE_CHECKING:
-    from claim_check.consume.turns import Unlock
+    from claim_check.sharing.turns import Unlock
     from claim_check.sql.database import Database
 
 _FIRST_KEY: Final = int.from_bytes(b"turn")

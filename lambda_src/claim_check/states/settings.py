@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
-from claim_check.environment import SETTING_PREFIX, Settings
+from claim_check.spec.environment import SETTING_PREFIX, Settings
 
 STATE_ATTRIBUTES: Final = (
     "pk",

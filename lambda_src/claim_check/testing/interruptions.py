@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from claim_check.consume.inbox import Position
-from claim_check.consume.loads.loads import SimulatedConflict
-from claim_check.consume.progress import Paused, Progress
+from claim_check.handler.loads.loads import SimulatedConflict
+from claim_check.handler.progress import Paused, Progress
+from claim_check.inbox import Position
 
 
 @contextmanager

@@ -20,21 +20,10 @@ from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any, Final
 
-from claim_check import object_keys
 from claim_check.errors import EventTooLarge, InvalidEvent, MissingPayload, UploadRefused
-from claim_check.limits import S3_MAX_SINGLE_PUT_BYTES
 from claim_check.messages.event import Event, shown
 from claim_check.messages.payload_kinds import Claim
 from claim_check.metrics import Metric
-from claim_check.object_keys import (
-    METADATA_EVENT_ID,
-    METADATA_SHA256,
-    METADATA_TENANT_ID,
-    METADATA_UPLOAD,
-    TAG_STATE,
-    TAG_UNCONFIRMED,
-    key_hash,
-)
 from claim_check.payloads.decompression import is_compressed
 from claim_check.payloads.objects import SignedPut, StoredObject, UploadStore, event_id_of
 from claim_check.payloads.writer import header_text
@@ -43,7 +32,18 @@ from claim_check.publish.producer import Producer
 from claim_check.publish.sender import Published
 from claim_check.runtime import Runtime
 from claim_check.settings import UploadSettings
-from claim_check.stored_formats import former_upload_key
+from claim_check.spec import object_keys
+from claim_check.spec.limits import S3_MAX_SINGLE_PUT_BYTES
+from claim_check.spec.object_keys import (
+    METADATA_EVENT_ID,
+    METADATA_SHA256,
+    METADATA_TENANT_ID,
+    METADATA_UPLOAD,
+    TAG_STATE,
+    TAG_UNCONFIRMED,
+    key_hash,
+)
+from claim_check.spec.stored_formats import former_upload_key
 
 MAX_GENERATIONS: Final = 8
 """The maximum number of objects for one event. A new one is granted when the previous one is too old to confirm."""

@@ -20,7 +20,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from claim_check.limits import SQS_MAX_RECEIVE_COUNT
+from claim_check.spec.limits import SQS_MAX_RECEIVE_COUNT
 from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS
 from claim_check.webhooks.https import TIMEOUT, TIMEOUT_SECONDS
 

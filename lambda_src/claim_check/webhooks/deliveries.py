@@ -22,10 +22,10 @@ from claim_check.foreign.extended_client import parsed
 from claim_check.messages.event import Event, is_content_type
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.source import is_json_type
-from claim_check.wire_format import ENDPOINT, STORED, is_webhook_delivery
+from claim_check.spec.wire_format import ENDPOINT, STORED, is_webhook_delivery
 
 if TYPE_CHECKING:
-    from claim_check.consume.message import Message
+    from claim_check.handler.message import Message
     from claim_check.webhooks.endpoints import Endpoint
 
 _MARKERS: Final = frozenset({ENDPOINT, STORED})

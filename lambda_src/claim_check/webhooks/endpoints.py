@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from claim_check.errors import InvalidSetting
-from claim_check.object_keys import is_name
+from claim_check.spec.object_keys import is_name
 
 FAILURES: Final = 5
 """The number of consecutive failures that opens an endpoint's circuit breaker."""

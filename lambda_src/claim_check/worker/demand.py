@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 
 MAX_POLLERS: Final = 8
 """The most concurrent polls. Each receives about 500 messages a second, so eight are more than a process can handle."""

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.worker.demand import PREFETCH_WAIT_SECONDS, Demand
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from claim_check.backoff import Backoff
 from claim_check.errors import ReceiveRefused, Unavailable
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.messages.delivery import VisibilityChange, is_fifo, queue_name
+from claim_check.spec.backoff import Backoff
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery, MessageQueue

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final
 
-from claim_check.limits import SQS_LONG_POLL_SECONDS, SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import SQS_LONG_POLL_SECONDS, SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery

@@ -6,10 +6,10 @@ import math
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from claim_check.consume.inbox.rows import NEVER
+from claim_check.inbox.rows import NEVER
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
 
 
 class LocationRows:

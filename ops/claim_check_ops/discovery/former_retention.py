@@ -11,8 +11,8 @@ from typing import Final
 
 from claim_check.aws.session import shared
 from claim_check.errors import ReadRefused
-from claim_check.limits import DAY_SECONDS
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.shell.aws import get_queue
 
 SHORTEST_PLAN_SECONDS: Final = 3 * DAY_SECONDS

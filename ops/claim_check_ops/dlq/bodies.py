@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, ClassVar
 
-from claim_check.consume.inbox.message_copies import without_copy
-from claim_check.consume.replacement import replacement_note
+from claim_check.inbox.message_copies import without_copy
 from claim_check.messages.payload_kinds import Inline
+from claim_check.messages.replacement import replacement_note
 
 if TYPE_CHECKING:
     from claim_check_ops.events.dead_letters import DeadLetteredMessage

@@ -13,10 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from claim_check.consume.acceptance import read
-from claim_check.consume.inbox import SKIPPED
 from claim_check.consume.payload_reader import PayloadReader
-from claim_check.consume.permits import Permit, Permits
-from claim_check.consume.repeats import Repeats
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
 from claim_check.dead_letters.exported import (
     ENVELOPE_FILE,
@@ -28,13 +25,16 @@ from claim_check.dead_letters.exported import (
 )
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ClaimCheckError, InvalidEnvelope, InvalidSetting, MissingPayload, PermanentError
+from claim_check.handler.repeats import Repeats
+from claim_check.inbox import SKIPPED
 from claim_check.ingest.applying import Applier
-from claim_check.limits import S3_MAX_OBJECT_BYTES
 from claim_check.payloads.download import CHUNK_BYTES
 from claim_check.payloads.payload import verified
 from claim_check.payloads.room import Amount
 from claim_check.payloads.verified_stream import open_stream
 from claim_check.runtime import Deadline
+from claim_check.sharing.permits import Permit, Permits
+from claim_check.spec.limits import S3_MAX_OBJECT_BYTES
 from claim_check.testing.ledger import InMemoryLedger
 from claim_check_ops.dlq.ingests import DeadLetteredNotification
 

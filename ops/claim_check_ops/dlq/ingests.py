@@ -16,7 +16,7 @@ from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check_ops.events.dead_letters import UNTRACED, DeadLetteredMessage, PayloadCheck, without_frames
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check.messages.delivery import Delivery
     from claim_check.payloads.objects import ObjectReader
     from claim_check_ops.events.origin import Origins

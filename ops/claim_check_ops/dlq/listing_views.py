@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from claim_check.errors import ErrorCode
-from claim_check.limits import DAY_SECONDS
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.dlq.planner import ALREADY_COMPLETED, REPLACED, ROW_EXPIRED
 from claim_check_ops.dlq.uploads import LOAD_GIVEN_UP, NEWER_UPLOAD
 from claim_check_ops.dlq.views import (

@@ -7,13 +7,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal
 
-from claim_check.consume.inbox.rows import NEVER, unknown_state_of
 from claim_check.dead_letters.deadlines import Retentions
 from claim_check.errors import ErrorCode, InvalidSetting, ReadRefused, Stale
-from claim_check.limits import DAY_SECONDS
+from claim_check.inbox.rows import NEVER, unknown_state_of
 from claim_check.messages.delivery import queue_name
 from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.dlq import uploads
 from claim_check_ops.events.lookup import is_given_up

@@ -6,15 +6,15 @@ import hashlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.consume.attributes import attributes_of, kept_fields
-from claim_check.consume.replacement import ORIGINAL, REPLACEMENT, dropped_file, replacement_note
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.errors import PermanentError
-from claim_check.media_types import UNKNOWN_TYPE, has_extension, media_type_of
+from claim_check.handler.attributes import attributes_of, kept_fields
 from claim_check.messages.envelope_codec import payload_document, to_document
 from claim_check.messages.json_fields import dump
 from claim_check.messages.payload_kinds import Inline, PinnedClaim
-from claim_check.wire_format import ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER, FOREIGN_ATTRIBUTES
+from claim_check.messages.replacement import ORIGINAL, REPLACEMENT, dropped_file, replacement_note
+from claim_check.spec.media_types import UNKNOWN_TYPE, has_extension, media_type_of
+from claim_check.spec.wire_format import ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER, FOREIGN_ATTRIBUTES
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery, OutgoingMessage

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import ClientError
 
-from claim_check.consume.inbox.rows import DELETED
 from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.inbox.rows import DELETED
 from claim_check_ops.dlq.replacement_message import dropped_original
 from claim_check_ops.events.lookup import END_OF_TIME, MAX_ROWS, EventIds, tenant_of
 from claim_check_ops.shell import terminal
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check_ops.dlq.queue import DeadLetterQueue
     from claim_check_ops.events.dead_letters import DeadLetteredMessage
 

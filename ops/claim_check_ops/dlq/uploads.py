@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from claim_check.consume.inbox.rows import is_abandoned_load, was_skipped
+from claim_check.drops.file_rows import KnownFile, read_files
+from claim_check.drops.notifications import claim_of_stored, event_of, location_of
+from claim_check.drops.repeated_uploads import ABANDONED, NOT_CURRENT, why_not_replaced
 from claim_check.errors import AccessDenied, ErrorCode, Unavailable, UntrustedReference
-from claim_check.foreign.drops import claim_of_stored, event_of, location_of
-from claim_check.foreign.file_rows import KnownFile, read_files
-from claim_check.foreign.repeated_uploads import ABANDONED, NOT_CURRENT, why_not_replaced
+from claim_check.inbox.rows import is_abandoned_load, was_skipped
 from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check_ops.dlq.replacement_message import dropped_original
 from claim_check_ops.shell.suggestions import suggest

@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from claim_check.consume.inbox.rows import event_key, is_rejection
+from claim_check.inbox.rows import event_key, is_rejection
 from claim_check_ops.dlq.inbox_copies import export_command
 from claim_check_ops.events.lookup import END_OF_TIME
 from claim_check_ops.shell.terminal import iso
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxReader, InboxRow
+    from claim_check.inbox import InboxReader, InboxRow
     from claim_check.settings import ConsumerSettings
     from claim_check_ops.erase.report import ErasureReport
     from claim_check_ops.events.selection import Selection

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from claim_check.consume.inbox.rows import is_withdrawn, linked_id
 from claim_check.errors import ClaimCheckError
+from claim_check.inbox.rows import is_withdrawn, linked_id
 from claim_check_ops.events.lookup import MAX_ROWS, EventIds, tenant_of
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow, InboxStore
+    from claim_check.inbox import InboxRow, InboxStore
 
 
 class _LimitReached(Exception):

@@ -7,13 +7,13 @@ from collections.abc import Collection, Iterable
 from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
-from claim_check import tables
-from claim_check.consume.inbox.rows import ERASED, SKIPPED, event_key, is_rejection, is_withdrawn, linked_id
-from claim_check.object_keys import id_hash
+from claim_check.inbox.rows import ERASED, SKIPPED, event_key, is_rejection, is_withdrawn, linked_id
+from claim_check.spec import tables
+from claim_check.spec.object_keys import id_hash
 from claim_check.states.lookup import idempotency_keys
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxReader, InboxRow
+    from claim_check.inbox import InboxReader, InboxRow
 
 MAX_ROWS: Final = 10_000
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Literal
 from claim_check.dead_letters.messages import dead_letter_reason, original_message_id
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check.messages.delivery import Delivery
 
 Origin = Literal["own", "unsure", "other"]

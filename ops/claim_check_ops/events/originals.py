@@ -8,12 +8,12 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from claim_check.consume.inbox.message_copies import copy_in
-from claim_check.consume.replacement import ORIGINAL, REPLACEMENT
-from claim_check.object_keys import PAYLOAD_PREFIX, parse_object_key
+from claim_check.inbox.message_copies import copy_in
+from claim_check.messages.replacement import ORIGINAL, REPLACEMENT
+from claim_check.spec.object_keys import PAYLOAD_PREFIX, parse_object_key
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check.settings import ConsumerSettings, DropLocation
     from claim_check_ops.events.dead_letters import DeadLetteredMessage
 

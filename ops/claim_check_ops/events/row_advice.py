@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from claim_check.backoff import DEFAULT_BACKOFF
-from claim_check.consume.inbox.rows import DELETED, ERASED, SKIPPED, is_overdue, is_paused, is_rejection, last_reason
 from claim_check.errors import WAITING
+from claim_check.inbox.rows import DELETED, ERASED, SKIPPED, is_overdue, is_paused, is_rejection, last_reason
+from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import iso
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check.settings import ConsumerSettings, IngestSettings
 
 MAY_BE_MOVED: Final = "SQS may have moved an unfinished event's message to the DLQ, where it isn't retried"

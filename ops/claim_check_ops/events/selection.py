@@ -10,15 +10,15 @@ from datetime import datetime
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from claim_check.consume.inbox.rows import is_replaced_record, is_withdrawn
 from claim_check.errors import InvalidSetting
-from claim_check.object_keys import parse_object_key, tenant_prefix
+from claim_check.inbox.rows import is_replaced_record, is_withdrawn
+from claim_check.spec.object_keys import parse_object_key, tenant_prefix
 from claim_check_ops.events.lookup import EventIds, tenant_of
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import counted
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
     from claim_check_ops.events.dead_letters import DeadLetteredMessage
 

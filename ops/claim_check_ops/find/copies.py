@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from claim_check.consume.inbox.rows import awaits_replacement
+from claim_check.inbox.rows import awaits_replacement
 from claim_check_ops.events.dead_letters import COMPLETED
 
 if TYPE_CHECKING:

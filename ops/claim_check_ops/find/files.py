@@ -15,7 +15,7 @@ from claim_check_ops.find.results import CHANGED, IGNORED, NOT_RECEIVED, OVERWRI
 from claim_check_ops.shell.terminal import iso
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxReader
+    from claim_check.inbox import InboxReader
     from claim_check.settings import DropLocation
     from claim_check_ops.find.consumers import ConsumerSearch
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from claim_check.consume.tracebacks import folded_traceback
+from claim_check.telemetry.tracebacks import folded_traceback
 from claim_check_ops.local.inside.handler_logging import OWN_LOCATION
 from claim_check_ops.shell.aws import event_source_mappings
 

@@ -122,7 +122,7 @@ def local_database(aws: EmbeddedAws) -> Iterator[str]:
     Raises:
         EmbeddedAwsError: PostgreSQL couldn't be installed or started.
     """
-    from claim_check.aws import postgres  # slow to import, and only needed with --postgres
+    from claim_check.sql import connecting as postgres  # slow to import, and only needed with --postgres
     from claim_check.sql.migrations import migrate
 
     os.environ.pop("PGHOSTADDR", None)  # it would redirect connections to a tunnel

@@ -8,7 +8,7 @@ import json
 from pathlib import Path
 from typing import Any, Final
 
-from claim_check.limits import DEFAULT_MEMORY_MIB
+from claim_check.spec.limits import DEFAULT_MEMORY_MIB
 
 # --- AWS ------------------------------------------------------------------------------------------------------------
 

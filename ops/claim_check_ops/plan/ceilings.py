@@ -6,9 +6,9 @@ import math
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from claim_check.aws.message_compression import WRITE_UNIT_BYTES
-from claim_check.limits import DAY_SECONDS
-from claim_check.tables import OPEN_SHARDS
+from claim_check.dynamodb.message_compression import WRITE_UNIT_BYTES
+from claim_check.spec.limits import DAY_SECONDS
+from claim_check.spec.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, MAX_CONCURRENCY
 from claim_check_ops.plan.limits import concurrency_setting

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from claim_check.limits import DAY_SECONDS, GIB, KIB
+from claim_check.spec.limits import DAY_SECONDS, GIB, KIB
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, MONTH_SECONDS

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan.costs import costs
 

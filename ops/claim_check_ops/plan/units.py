@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
-from claim_check.aws.message_compression import WRITE_UNIT_BYTES
 from claim_check.aws.s3 import ranges_from_bytes
-from claim_check.consume.inbox import KEPT_MESSAGE_BYTES
-from claim_check.limits import DEFAULT_MULTIPART_THRESHOLD_BYTES, SQS_BILLING_CHUNK_BYTES, part_bytes
+from claim_check.dynamodb.message_compression import WRITE_UNIT_BYTES
+from claim_check.inbox import KEPT_MESSAGE_BYTES
 from claim_check.payloads.ranges import RANGE_BYTES
+from claim_check.spec.limits import DEFAULT_MULTIPART_THRESHOLD_BYTES, SQS_BILLING_CHUNK_BYTES, part_bytes
 from claim_check_ops.plan import assumptions as assumed
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from claim_check.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_RESERVE_BYTES
+from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_RESERVE_BYTES
 from claim_check_ops.plan import assumptions as assumed
 
 

@@ -9,14 +9,14 @@ from dataclasses import replace
 from functools import reduce
 from typing import TYPE_CHECKING, Final
 
-from claim_check.consume.inbox.rows import last_reason
 from claim_check.errors import ErrorCode
+from claim_check.inbox.rows import last_reason
 from claim_check_ops.events.dead_letters import QUOTED, redacted
 from claim_check_ops.shell.error_texts import common_text
 from claim_check_ops.status.model import Cause
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
 
 MAX_CAUSES: Final = 3

@@ -8,10 +8,10 @@ from datetime import timedelta
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
-from claim_check.consume.inbox.rows import can_be_rerun, is_paused
+from claim_check.inbox.rows import can_be_rerun, is_paused
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
     from claim_check.settings import ConsumerSettings, IngestSettings
     from claim_check_ops.discovery.file_routes import RouteFault

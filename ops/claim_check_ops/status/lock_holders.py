@@ -51,7 +51,7 @@ def read_lock_holders(urls: Iterable[str], *, seconds: float) -> list[list[LockH
 
 
 def _read_waits(url: str, *, seconds: float) -> list[_Wait]:
-    from claim_check.aws.postgres import database  # needs the optional psycopg package
+    from claim_check.sql.connecting import database  # needs the optional psycopg package
 
     try:
         return [_Wait(*row) for row in database(url).execute(_WAITS, [seconds])]

@@ -15,7 +15,7 @@ from claim_check_ops.shell import aws
 from claim_check_ops.shell.terminal import iso
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check_ops.discovery.inventory import DeployedFunction
 
 _PAGES: Final = 10

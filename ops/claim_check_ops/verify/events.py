@@ -13,7 +13,7 @@ from claim_check.messages.delivery import is_event_bus, is_fifo
 from claim_check.messages.event import Event
 from claim_check.payloads.source import is_json_type
 from claim_check.runtime import Runtime
-from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, TEST_PREFIX
+from claim_check.spec.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, TEST_PREFIX
 from claim_check_ops.verify.checks import NotTested
 
 if TYPE_CHECKING:

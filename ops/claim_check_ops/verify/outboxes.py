@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from claim_check.aws.wiring import outbox_table
-from claim_check.object_keys import id_hash
 from claim_check.outbox import Outbox
-from claim_check.tables import outbox_key
+from claim_check.spec.object_keys import id_hash
+from claim_check.spec.tables import outbox_key
 from claim_check_ops.verify.checks import Check, Steps
 from claim_check_ops.verify.consumers import SentEvent
 from claim_check_ops.verify.events import new_identity, producer_with

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from claim_check.messages.delivery import is_event_bus
-from claim_check.wire_format import EVENT_SOURCE
+from claim_check.spec.wire_format import EVENT_SOURCE
 from claim_check_ops.discovery.inventory import DeploymentNotFound, current_inventory
 from claim_check_ops.shell import aws
 from claim_check_ops.verify.checks import NotTested

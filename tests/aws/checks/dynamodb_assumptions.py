@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from botocore.exceptions import ClientError
 
-from claim_check.aws.dynamodb import transact
 from claim_check.aws.session import shared
+from claim_check.dynamodb.client import transact
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import CommitFailed
 from tests.aws.checks.direct import direct_call

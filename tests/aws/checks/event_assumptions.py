@@ -5,8 +5,8 @@ import json
 from claim_check.ingest.events import OtherEvent
 from claim_check.ingest.ledger import newer
 from claim_check.ingest.notifications import TEST_EVENT, parse
-from claim_check.limits import S3_MAX_OBJECT_BYTES
 from claim_check.messages.event import DOMAIN_INTEGER_MAX
+from claim_check.spec.limits import S3_MAX_OBJECT_BYTES
 from claim_check_ops.discovery.inventory import DeploymentNotFound
 from claim_check_ops.shell.aws import client, get_queue
 from claim_check_ops.verify.subscriptions import subscriptions_in

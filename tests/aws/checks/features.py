@@ -2,7 +2,7 @@
 
 from http import HTTPStatus
 
-from claim_check.limits import DEFAULT_INLINE_LIMIT_BYTES
+from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES
 from claim_check_ops.shell.aws import client
 from tests.aws.checks.uploads import CONTENT, granted_upload
 from tests.aws.deployed_app import sha256, unique

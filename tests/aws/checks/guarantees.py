@@ -5,8 +5,8 @@ import time
 from collections import defaultdict
 from dataclasses import replace
 
-from claim_check.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES
-from claim_check.object_keys import PAYLOAD_PREFIX, tenant_prefix
+from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES
+from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue

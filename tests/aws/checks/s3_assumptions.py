@@ -7,7 +7,7 @@ from http import HTTPStatus
 from botocore.exceptions import ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check.object_keys import TAG_STATE, TAG_UNCONFIRMED, tenant_prefix
+from claim_check.spec.object_keys import TAG_STATE, TAG_UNCONFIRMED, tenant_prefix
 from claim_check_ops.shell.aws import client, listed
 from tests.aws.checks.claims import publish_false_claim
 from tests.aws.checks.uploads import CONTENT, granted_upload

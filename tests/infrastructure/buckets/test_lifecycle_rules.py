@@ -5,7 +5,7 @@ import pytest
 from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Template
 
-from claim_check.object_keys import object_key
+from claim_check.spec.object_keys import object_key
 from claim_check_cdk import ForeignMessages, MessageQueue, PayloadBucket
 from tests.support.templates import errors_of, new_stack, only, pipeline, without_function
 

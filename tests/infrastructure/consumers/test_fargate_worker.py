@@ -13,8 +13,8 @@ from aws_cdk import aws_rds as rds
 from aws_cdk import aws_secretsmanager as secretsmanager
 from aws_cdk.assertions import Annotations, Match, Template
 
-from claim_check.limits import GIB, MIB
 from claim_check.settings import WORKER_OUTPUT
+from claim_check.spec.limits import GIB, MIB
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, MessageQueue, PostgresMigration, PostgresStore
 from claim_check_cdk.stores.postgres_store import DATABASE_CONTEXT
 from tests.support.fargate import add_worker, make_service

@@ -10,7 +10,7 @@ from aws_cdk.assertions import Annotations, Match, Template
 from constructs import Construct
 
 from claim_check import handlers
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 from claim_check_cdk import (
     ClaimCheckPipeline,
     DlqMonitor,

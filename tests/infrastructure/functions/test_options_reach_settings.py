@@ -13,7 +13,7 @@ from aws_cdk.assertions import Template
 
 import claim_check_cdk as claims
 from claim_check import settings
-from claim_check.limits import DAY_SECONDS, GIB, MIB
+from claim_check.spec.limits import DAY_SECONDS, GIB, MIB
 from claim_check_cdk.extensions.webhook_delivery import WebhookPipelineOptions
 from tests.support.simulation.stack import Stack
 from tests.support.templates import HANDLER, PACKAGE, make_function, new_stack, without_function

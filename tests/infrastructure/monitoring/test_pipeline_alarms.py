@@ -10,9 +10,9 @@ from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
-from claim_check.backoff import Backoff
 from claim_check.errors import ERROR_CODES, ErrorCode, LostLease
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
+from claim_check.spec.backoff import Backoff
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue, PipelineAlarms, S3Ingest
 from claim_check_cdk.monitoring.alarm_set import RUNBOOK_CONTEXT
 from claim_check_cdk.monitoring.pipeline_alarms import ALARMED_CODES

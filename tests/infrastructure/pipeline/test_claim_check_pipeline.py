@@ -14,8 +14,8 @@ from aws_cdk import aws_kms as kms
 from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Template
 
-from claim_check.limits import MIB
 from claim_check.settings import ConsumerSettings, ProducerSettings
+from claim_check.spec.limits import MIB
 from claim_check_cdk import (
     AccessLogBucket,
     ClaimCheckPipeline,

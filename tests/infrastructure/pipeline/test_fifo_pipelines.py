@@ -8,7 +8,7 @@ import aws_cdk as cdk
 import pytest
 from aws_cdk.assertions import Template
 
-from claim_check.backoff import receives_for_retries
+from claim_check.spec.backoff import receives_for_retries
 from claim_check_cdk import (
     AccessLogBucket,
     ClaimCheckPipeline,

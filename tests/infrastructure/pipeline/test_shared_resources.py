@@ -11,7 +11,7 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
-from claim_check.limits import DAY_SECONDS
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check_cdk import (
     ArchiveOptions,
     ClaimCheckPipeline,

@@ -11,8 +11,8 @@ from aws_cdk import aws_kms as kms
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Match, Template
 
-from claim_check.backoff import MIN_RECEIVE_COUNT, Backoff, receive_count_for
-from claim_check.limits import DEFAULT_MAX_ATTEMPTS
+from claim_check.spec.backoff import MIN_RECEIVE_COUNT, Backoff, receive_count_for
+from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS
 from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue, RetentionTerms
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.tokens import lazy_number

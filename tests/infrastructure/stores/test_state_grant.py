@@ -10,7 +10,7 @@ from aws_cdk import aws_kms as kms
 from aws_cdk import aws_secretsmanager as secretsmanager
 from aws_cdk.assertions import Template
 
-from claim_check import tables
+from claim_check.spec import tables
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, PostgresStore
 from tests.support.pages import EXAMPLES, template_of
 from tests.support.templates import findings, make_stack, only, statements

@@ -205,7 +205,7 @@ def test_grants_include_the_customer_managed_key(sample: Sample) -> None:
 
 def test_grant_consumer_allows_exactly_the_actions_that_the_library_calls(sample: Sample) -> None:
     """`grant_consumer` allows what the adapter's source calls; TransactWriteItems acts as the items inside it."""
-    source = (Path(claim_check.__file__).parent / "aws" / "inbox_table.py").read_text(encoding="utf-8")
+    source = (Path(claim_check.__file__).parent / "dynamodb" / "inbox.py").read_text(encoding="utf-8")
     written = set(re.findall(r'action="(\w+)"', source))
     (statement,) = sample.policy("Consumer")
     assert {f"dynamodb:{action}Item" for action in written} == set(statement["Action"])

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from claim_check import tables
-from claim_check.aws.dynamodb import BATCH_KEYS
-from claim_check.consume.inbox import Guard, InboxRow, Refused
-from claim_check.tables import InboxState
+from claim_check.dynamodb.client import BATCH_KEYS
+from claim_check.inbox import Guard, InboxRow, Refused
+from claim_check.spec import tables
+from claim_check.spec.tables import InboxState
 from claim_check.testing.faults import Faults
 from claim_check.testing.inbox import InMemoryInbox
 

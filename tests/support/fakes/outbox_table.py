@@ -11,7 +11,7 @@ from claim_check.dynamodb.writes import TableWrite
 from claim_check.outbox.items import Group, OutboxItems, outbox_row
 from claim_check.outbox.leases import ItemLeases
 from claim_check.outbox.rows import OutboxRow, Run
-from claim_check.tables import OUTBOX_GROUP_MARK, PARTITION_KEY, OutboxState
+from claim_check.spec.tables import OUTBOX_GROUP_MARK, PARTITION_KEY, OutboxState
 from claim_check.testing.faults import Faults
 
 OUTBOX = "outbox"

@@ -10,9 +10,9 @@ from datetime import datetime
 from urllib.parse import parse_qsl, urlencode
 
 from claim_check.errors import MissingPayload
-from claim_check.limits import UNCONFIRMED_SECONDS
-from claim_check.object_keys import TAG_STATE, TAG_UNCONFIRMED
 from claim_check.payloads.objects import SignedPut
+from claim_check.spec.limits import UNCONFIRMED_SECONDS
+from claim_check.spec.object_keys import TAG_STATE, TAG_UNCONFIRMED
 from tests.support.fakes.s3_times import RoundingObjects
 
 OK, FORBIDDEN, EXISTS, BAD_DIGEST = 200, 403, 412, 400

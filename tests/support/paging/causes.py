@@ -7,8 +7,8 @@ import boto3
 from botocore.exceptions import ClientError
 
 from claim_check import Condition, Table, errors, handlers
-from claim_check.limits import SQS_MAX_IN_FLIGHT
 from claim_check.messages.envelope_codec import decode
+from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
 from claim_check.webhooks import https
 from tests.support.simulation.clock import MINUTE
 from tests.support.simulation.functions import Invocation

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from aws_cdk import aws_dynamodb as dynamodb
 
 from claim_check import sql
-from claim_check.aws import postgres
+from claim_check.sql import connecting as postgres
 from claim_check_ops.local.postgres_programs import programs_folder
 from tests.support.simulation.shop import pipeline
 

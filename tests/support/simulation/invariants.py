@@ -5,12 +5,12 @@ from contextlib import suppress
 from functools import cache
 
 from claim_check.aws.wiring import inbox_table
-from claim_check.consume.inbox.rows import ERASED, NEVER
 from claim_check.errors import PermanentError
+from claim_check.inbox.rows import ERASED, NEVER
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.payload_kinds import Claim
-from claim_check.object_keys import ARCHIVE_PREFIX, PAYLOAD_PREFIX
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.object_keys import ARCHIVE_PREFIX, PAYLOAD_PREFIX
 from tests.support.simulation.clock import DAY, HOUR, MINUTE
 from tests.support.simulation.shop import TENANT
 from tests.support.templates import PROJECT

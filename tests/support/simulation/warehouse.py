@@ -8,9 +8,9 @@ from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_secretsmanager as secretsmanager
 
 from claim_check import AlreadyStaged, Event, Producer, Table, sql
-from claim_check.aws import postgres
 from claim_check.outbox import Outbox as StagingOutbox
 from claim_check.settings import ConsumerSettings, ProducerSettings
+from claim_check.sql import connecting as postgres
 from claim_check_cdk import ClaimCheckPipeline, DomainTable, FifoOptions, Outbox, PostgresStore
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from tests.support.simulation.backups import run_program

@@ -13,11 +13,11 @@ import urllib3
 from botocore.awsrequest import AWSResponse
 from botocore.config import Config
 
-from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.bucket_encryption import BucketEncryption
 from claim_check.aws.s3 import S3ObjectStore, signed_headers
 from claim_check.aws.session import config_for
 from claim_check.dead_letters.archive import ArchivedMessage
+from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.errors import PublishError, Unavailable
 from claim_check.messages.delivery import Delivery
 

@@ -18,9 +18,9 @@ from claim_check.aws.direct_client import DirectClient
 from claim_check.aws.forks import refresh_per_process
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.aws.session import Clients, shared
-from claim_check.consume.permits import Permits
 from claim_check.metrics import Metric
 from claim_check.runtime import Deadline, Runtime
+from claim_check.sharing.permits import Permits
 from claim_check.telemetry.gathered_metrics import GatheredMetrics, emitted_at_end
 from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.forks import FORKS_WITH_THREADS, PATIENCE_SECONDS, in_child

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from claim_check.aws import item_queues
-from claim_check.aws.dynamodb import transact
-from claim_check.aws.ledger_table import DynamoDbLedger
+from claim_check.dynamodb import item_queues
+from claim_check.dynamodb.client import transact
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.ingest.ledger import LedgerRow
+from claim_check.ingest.table import DynamoDbLedger
 from tests.support.worker_world import PATIENCE_SECONDS
 
 

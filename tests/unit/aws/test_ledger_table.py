@@ -12,14 +12,14 @@ from botocore.exceptions import ConnectTimeoutError, ReadTimeoutError
 from botocore.response import StreamingBody
 from botocore.stub import ANY, Stubber
 
-from claim_check.aws.dynamodb import to_dynamodb
-from claim_check.aws.ledger_table import DynamoDbLedger, ledger_item
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import config_for
-from claim_check.consume.inbox import WriteRefused
+from claim_check.dynamodb.client import to_dynamodb
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import AccessDenied, CommitFailed, MissingPayload, ReadRefused, Unavailable
+from claim_check.inbox import WriteRefused
 from claim_check.ingest.ledger import LedgerRefused, LedgerRow
+from claim_check.ingest.table import DynamoDbLedger, ledger_item
 from claim_check.payloads.checksums import Checksum
 
 ROW = LedgerRow(bucket="b", key="k", state="PRESENT", revision="r-1")

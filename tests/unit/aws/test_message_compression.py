@@ -11,12 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from benchmarks.orders import order_json
-from claim_check.aws import message_compression
-from claim_check.aws.inbox_table import inbox_item, inbox_row
-from claim_check.aws.message_dictionary import DICTIONARY
-from claim_check.consume.inbox import KEPT_MESSAGE_BYTES, SKIPPED, message_of
-from claim_check.consume.inbox.kept_messages import why_not_kept
+from claim_check.dynamodb import message_compression
+from claim_check.dynamodb.inbox import inbox_item, inbox_row
 from claim_check.dynamodb.items import item_size
+from claim_check.dynamodb.message_dictionary import DICTIONARY
+from claim_check.inbox import KEPT_MESSAGE_BYTES, SKIPPED, message_of
+from claim_check.inbox.kept_messages import why_not_kept
 from claim_check.messages.envelope_codec import decode
 from tests.support.harness import Fakes
 

@@ -6,8 +6,8 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.s3 import S3ObjectStore
+from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.errors import Unavailable
 
 MODIFIED = datetime(2026, 7, 6, tzinfo=UTC)

@@ -12,7 +12,6 @@ import pytest
 from claim_check import ChecksumMismatch, PayloadStore, Unavailable
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import make_client
-from claim_check.limits import KIB, MIB
 from claim_check.payloads import ranges
 from claim_check.payloads.decompression import payload_body
 from claim_check.payloads.download import Download
@@ -20,6 +19,7 @@ from claim_check.payloads.parsing import read_bytes
 from claim_check.payloads.payload import Payload
 from claim_check.payloads.resuming import MAX_RESUMES
 from claim_check.payloads.room import Room
+from claim_check.spec.limits import KIB, MIB
 from claim_check.testing import InMemoryObjects
 from tests.support.forks import FORKS_WITH_THREADS, in_child
 

@@ -9,8 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check.consume.permits import Permits
-from claim_check.limits import (
+from claim_check.settings import PayloadAccess
+from claim_check.sharing.permits import Permits
+from claim_check.spec.limits import (
     FUNCTION_BASE_MEMORY_MIB,
     GIB,
     LAMBDA_MAX_MEMORY_MIB,
@@ -19,7 +20,6 @@ from claim_check.limits import (
     MIB,
     STREAM_BYTES_PER_RECORD,
 )
-from claim_check.settings import PayloadAccess
 from claim_check_cdk.functions.sizing import COMFORTABLE_MEMORY_MIB, Sizing
 from tests.support.harness import settings
 

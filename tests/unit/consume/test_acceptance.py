@@ -10,13 +10,14 @@ from typing import Any
 
 import pytest
 
-from claim_check import Claim, Envelope, expecting, object_keys, tables
-from claim_check.consume.message import Message
+from claim_check import Claim, Envelope, expecting
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     ErrorCode,
 )
+from claim_check.handler.message import Message
 from claim_check.metrics import Metric
+from claim_check.spec import object_keys, tables
 from claim_check.testing.faults import Crash, When
 from tests.support.harness import (
     EVENT_TYPE,

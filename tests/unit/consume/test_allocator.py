@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from claim_check.consume import allocator
-from claim_check.consume.permits import Permits
-from claim_check.limits import MIB
 from claim_check.payloads.room import Amount
 from claim_check.runtime import Deadline, Runtime
 from claim_check.settings import ConsumerSettings
+from claim_check.sharing import allocator
+from claim_check.sharing.permits import Permits
+from claim_check.spec.limits import MIB
 
 pytestmark = [
     pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's allocator is tuned"),
@@ -24,7 +24,7 @@ import gc, re, sys, threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from claim_check.consume.permits import Permits
+from claim_check.sharing.permits import Permits
 from claim_check.payloads.room import Amount
 from claim_check.runtime import Deadline, Runtime
 from claim_check.settings import ConsumerSettings
@@ -69,7 +69,7 @@ import gc, re, sys
 from pathlib import Path
 
 from claim_check.consume import allocator
-from claim_check.consume.permits import Permits
+from claim_check.sharing.permits import Permits
 from claim_check.payloads.room import Amount
 from claim_check.runtime import Deadline, Runtime
 from claim_check.settings import ConsumerSettings

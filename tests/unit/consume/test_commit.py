@@ -2,9 +2,9 @@
 
 import pytest
 
-from claim_check.consume.commit import TransactionConflict
 from claim_check.errors import ErrorCode, Unavailable
-from claim_check.object_keys import key_hash
+from claim_check.handler.commit import TransactionConflict
+from claim_check.spec.object_keys import key_hash
 from tests.support.harness import Fakes, documents
 from tests.support.ingest_world import IngestWorld
 

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from claim_check.errors import PublishError
-from claim_check.limits import KIB
+from claim_check.spec.limits import KIB
+from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED, ORIGINAL_MESSAGE_ID
 from claim_check.testing.queue import size_of
-from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ORIGINAL_MESSAGE_ID
 from tests.support.harness import Fakes
 
 REASON = {"errorCode", "at", "sourceQueue", "attempts", ORIGINAL_MESSAGE_ID}

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from claim_check.limits import LEASE_SLACK_SECONDS
+from claim_check.spec.limits import LEASE_SLACK_SECONDS
 from tests.support.harness import Fakes
 
 SHORT_SECONDS = 30 + LEASE_SLACK_SECONDS

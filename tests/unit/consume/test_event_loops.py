@@ -11,10 +11,10 @@ from contextvars import ContextVar
 import pytest
 
 from claim_check import Table
-from claim_check.consume import shared_loop
-from claim_check.consume.blocking_calls import blocking_call
 from claim_check.errors import ErrorCode
+from claim_check.handler import shared_loop
 from claim_check.payloads.download import Download
+from claim_check.sharing.blocking_calls import blocking_call
 from claim_check.testing import run
 from demo.waiting import wait_until
 from tests.support.forks import FORKS_WITH_THREADS, in_child

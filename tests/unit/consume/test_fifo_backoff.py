@@ -2,9 +2,9 @@
 
 import pytest
 
-from claim_check.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS, receive_count_for
 from claim_check.errors import PublishError, Unavailable
-from claim_check.limits import DEFAULT_MAX_ATTEMPTS
+from claim_check.spec.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS, receive_count_for
+from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS
 from tests.support.harness import VISIBILITY_SECONDS, Fakes, documents
 
 OUTAGE = Unavailable("no response")

@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 import pytest
 
-from claim_check.consume.message import Message
 from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.limits import LEASE_SLACK_SECONDS
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import VisibilityChange
+from claim_check.spec.limits import LEASE_SLACK_SECONDS
 from tests.support.harness import REMAINING_SECONDS, Fakes, documents
 from tests.support.worker_world import make_worker
 

@@ -9,9 +9,9 @@ from concurrent.futures import Executor, Future, ThreadPoolExecutor, as_complete
 import pytest
 
 from claim_check import InvalidPayload, Router, Table
-from claim_check.consume.calling import synchronous
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import DeadlineExceeded
+from claim_check.handler.calling import synchronous
 from claim_check.runtime import Deadline, Runtime
 from claim_check.testing import run
 

@@ -6,20 +6,20 @@ from random import Random
 
 import pytest
 
-from claim_check import tables
-from claim_check.consume.inbox import UNLIMITED_ATTEMPTS, Inbox, Lease, Position, message_of
-from claim_check.consume.inbox.kept_messages import KEPT_MESSAGE_BYTES, kept_message
-from claim_check.consume.inbox.message_copies import COPY_BYTES, TOO_LARGE, copy_in, encode_copy
-from claim_check.consume.inbox.rows import ERASED, PAUSED, SKIPPED, WITHDRAWN
-from claim_check.consume.replacement import REPLACEMENT
 from claim_check.errors import Conflict, ErrorCode, InvalidEnvelope
-from claim_check.limits import DAY_SECONDS
+from claim_check.inbox import UNLIMITED_ATTEMPTS, Inbox, Lease, Position, message_of
+from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, kept_message
+from claim_check.inbox.message_copies import COPY_BYTES, TOO_LARGE, copy_in, encode_copy
+from claim_check.inbox.rows import ERASED, PAUSED, SKIPPED, WITHDRAWN
 from claim_check.messages.delivery import Delivery, MessageAttribute
 from claim_check.messages.envelope_codec import decode, encode, to_document
 from claim_check.messages.payload_kinds import UnverifiedClaim
-from claim_check.object_keys import id_hash
+from claim_check.messages.replacement import REPLACEMENT
+from claim_check.spec import tables
+from claim_check.spec.limits import DAY_SECONDS
+from claim_check.spec.object_keys import id_hash
+from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE, ATTRIBUTE_TENANT_ID
 from claim_check.testing.clock import START
-from claim_check.wire_format import ATTRIBUTE_REDRIVE, ATTRIBUTE_TENANT_ID
 from tests.support.harness import CONSUMER, TTL_SECONDS
 from tests.support.inbox_rows import row_of
 

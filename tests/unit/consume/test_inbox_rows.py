@@ -5,11 +5,11 @@ from functools import partial
 
 import pytest
 
-from claim_check import tables
-from claim_check.consume.inbox import Position, rows
-from claim_check.consume.inbox.kept_messages import KEPT_MESSAGE_BYTES, message_of, why_not_kept
-from claim_check.consume.inbox.message_copies import TOO_LARGE, copy_in
-from claim_check.consume.inbox.rejections import is_settled
+from claim_check.inbox import Position, rows
+from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, message_of, why_not_kept
+from claim_check.inbox.message_copies import TOO_LARGE, copy_in
+from claim_check.inbox.rejections import is_settled
+from claim_check.spec import tables
 from tests.support.inbox_rows import NOW, row_of
 
 NO_CODE = {"last_code": "Other"}

@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 import pytest
 
-from claim_check.consume.loads import items
+from claim_check.handler.loads import items
 
 
 @pytest.mark.parametrize("kind", [list, tuple])

@@ -25,7 +25,7 @@ from claim_check import (
     Transaction,
     Unavailable,
 )
-from claim_check.consume.inbox import Position
+from claim_check.inbox import Position
 from claim_check.outbox.items import PARTITION_KEY
 from claim_check.runtime import Deadline, Runtime
 from claim_check.states.event_state import state_of

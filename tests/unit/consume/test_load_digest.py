@@ -15,7 +15,7 @@ import pandas as pd
 import pydantic
 import pytest
 
-from claim_check.consume.loads.digest import encode
+from claim_check.handler.loads.digest import encode
 from claim_check.testing.faults import Crash
 from tests.support.harness import Fakes
 
@@ -74,7 +74,7 @@ def test_changing_one_row_of_a_dataframe_changes_its_encoding():
 
 def test_sets_have_the_same_encoding_in_each_process():
     program = (
-        "from claim_check.consume.loads.digest import encode; print(encode([dict.fromkeys(s := set('abcdef'), s)]))"
+        "from claim_check.handler.loads.digest import encode; print(encode([dict.fromkeys(s := set('abcdef'), s)]))"
     )
     printed = {
         subprocess.check_output([sys.executable, "-c", program], env=os.environ | {"PYTHONHASHSEED": seed})

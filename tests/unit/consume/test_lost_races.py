@@ -2,10 +2,10 @@
 
 import pytest
 
-from claim_check.backoff import DEFAULT_BACKOFF, receive_count_for
-from claim_check.consume.races import ItemChanged, LostRace
 from claim_check.errors import CommitFailed, ErrorCode
+from claim_check.handler.races import ItemChanged, LostRace
 from claim_check.metrics import Metric
+from claim_check.spec.backoff import DEFAULT_BACKOFF, receive_count_for
 from tests.support.harness import DOCUMENTS, Fakes, documents
 from tests.support.outages import LONGEST, SHORTEST
 from tests.support.worker_world import make_worker

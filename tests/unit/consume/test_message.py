@@ -12,8 +12,6 @@ from typing import Any
 
 import pytest
 
-from claim_check.backoff import Backoff
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     AccessDenied,
@@ -21,11 +19,13 @@ from claim_check.errors import (
     ErrorCode,
     PublishError,
 )
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.metrics import Metric
 from claim_check.settings import PayloadAccess
-from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_REDRIVE
+from claim_check.spec.backoff import Backoff
+from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_REDRIVE
 from tests.support.harness import (
     BUCKET,
     Fakes,

@@ -2,8 +2,8 @@
 
 import pytest
 
-from claim_check.consume.inbox import Inbox
 from claim_check.errors import InvalidPayload
+from claim_check.inbox import Inbox
 from tests.support.harness import Fakes
 
 

@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from claim_check.consume import batch as consumer_module
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import MalformedBatch
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import MessageAttribute, from_lambda
 from claim_check.testing.objects import FakeObject
 from tests.support.effort import effort

@@ -20,8 +20,8 @@ from claim_check.foreign import Decoder
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, from_lambda
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
+from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check.testing import queue
-from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from tests.support.effort import effort
 from tests.support.foreign_world import CONTENT, FOREIGN, ForeignWorld, notification, pointer, size, text
 from tests.support.harness import EVENT_TYPE, TENANT, Fakes

@@ -9,12 +9,12 @@ from contextlib import closing, suppress
 import pytest
 
 from claim_check import Event
-from claim_check.consume.commit import TransactionConflict
 from claim_check.errors import ErrorCode, LostLease
-from claim_check.limits import LEASE_SLACK_SECONDS
+from claim_check.handler.commit import TransactionConflict
 from claim_check.messages.delivery import OutgoingMessage
 from claim_check.metrics import Metric
 from claim_check.settings import ConsumerSettings, IngestSettings
+from claim_check.spec.limits import LEASE_SLACK_SECONDS
 from claim_check.testing import run, run_batch, run_ingest, run_uploads
 from tests.support.harness import Fakes, documents
 from tests.support.ingest_world import DLQ, SETTINGS, IngestWorld
@@ -248,7 +248,7 @@ def test_the_place_of_a_hang_is_logged_before_the_inbox_is_called():
 @pytest.mark.parametrize("cause", ["commit", "conflict"])
 def test_a_timeout_that_is_not_the_handlers_fault_spends_no_attempt(monkeypatch, cause):
     world = Fakes()
-    monkeypatch.setattr("claim_check.consume.turns.monotonic", world.clock.monotonic)
+    monkeypatch.setattr("claim_check.sharing.turns.monotonic", world.clock.monotonic)
     sent = world.send()
     call = Hang(world.telemetry)
     conflicts = [TransactionConflict("another message")]

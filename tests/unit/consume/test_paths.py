@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from claim_check.consume import paths
-from claim_check.consume.commit import TransactionConflict
 from claim_check.consume.payload_reader import payload_for
-from claim_check.consume.permits import Permits
 from claim_check.errors import DeadlineExceeded
-from claim_check.limits import MIB
+from claim_check.handler.commit import TransactionConflict
 from claim_check.payloads.download import Download
 from claim_check.payloads.room import StartOver
 from claim_check.runtime import Deadline, PerProcess
+from claim_check.sharing import paths
+from claim_check.sharing.permits import Permits
+from claim_check.spec.limits import MIB
 from tests.support.harness import DOCUMENTS, settings
 from tests.support.protocol_handlers import tampered
 from tests.support.shared_paths import send_distinct, wait_for_waiters
@@ -29,14 +29,14 @@ from tests.support.worker_world import make_worker, wait_for
 
 pytestmark = pytest.mark.medium(keep_every=3)
 
-LONGEST_WAIT = "claim_check.consume.permits._MAX_WAIT_SECONDS"
+LONGEST_WAIT = "claim_check.sharing.permits._MAX_WAIT_SECONDS"
 
 
 @pytest.fixture(autouse=True)
 def new_process(monkeypatch):
     monkeypatch.setattr(paths, "_users", PerProcess(paths._Users))
     monkeypatch.setattr(paths, "_STALL_SECONDS", 60)
-    monkeypatch.setattr("claim_check.consume.shared_loop.BLOCKED_SECONDS", 0.2)  # handlers poll for their neighbors
+    monkeypatch.setattr("claim_check.handler.shared_loop.BLOCKED_SECONDS", 0.2)  # handlers poll for their neighbors
     yield
     assert paths._users.get().messages == []
 

@@ -9,7 +9,7 @@ from claim_check.foreign import extended_client
 from claim_check.messages.envelope_codec import encode
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim
-from claim_check.wire_format import TEST_PREFIX
+from claim_check.spec.wire_format import TEST_PREFIX
 from tests.support.foreign_world import ForeignWorld, notification, pointer
 from tests.support.harness import EVENT_TYPE, TENANT
 

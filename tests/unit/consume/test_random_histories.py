@@ -13,10 +13,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, invariant, rule
 
-from claim_check.consume.inbox import InboxRow
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode, Unavailable
+from claim_check.handler.message import Message
+from claim_check.inbox import InboxRow
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
 from claim_check.testing.faults import Crash, When

@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from claim_check import InvalidSetting, settings
-from claim_check.environment import Settings, reject_retired_variables
+from claim_check.spec.environment import Settings, reject_retired_variables
 from claim_check.states.settings import StateSettings
 
 RETIRED = (

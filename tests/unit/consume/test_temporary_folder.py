@@ -4,7 +4,7 @@ import tempfile
 
 import pytest
 
-from claim_check.limits import SMALL_PAYLOAD_BYTES
+from claim_check.spec.limits import SMALL_PAYLOAD_BYTES
 from tests.support.harness import Fakes
 
 

@@ -5,7 +5,8 @@ from threading import Event
 
 import pytest
 
-from claim_check.consume import batch, turns
+from claim_check.consume import batch
+from claim_check.sharing import turns
 from tests.support.harness import Fakes
 from tests.support.worker_world import PATIENCE_SECONDS, wait_for
 

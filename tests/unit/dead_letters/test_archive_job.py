@@ -23,8 +23,8 @@ from claim_check.messages.envelope_codec import encode
 from claim_check.metrics import Metric
 from claim_check.payloads.objects import WriteConflict
 from claim_check.settings import DeadLetterSettings
+from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED
 from claim_check.testing.clock import START
-from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED
 from tests.support.archive_world import AFTER, DAY, REMAINING, ArchiveWorld
 from tests.support.effort import effort
 from tests.support.harness import TTL_SECONDS

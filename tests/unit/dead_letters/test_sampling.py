@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from claim_check.consume.message import Message
 from claim_check.errors import AccessDenied, ErrorCode, Unavailable
-from claim_check.limits import DAY_SECONDS
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope_codec import encode
 from claim_check.messages.payload_kinds import Claim
 from claim_check.runtime import Runtime
-from claim_check.tables import InboxState
+from claim_check.spec.limits import DAY_SECONDS
+from claim_check.spec.tables import InboxState
 from claim_check_ops.dlq import listing, listing_views, redrive_views, views
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner

@@ -18,7 +18,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check import Condition, Table, Transaction, TransactionLimit
-from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
+from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
 from claim_check.runtime import Deadline
 from claim_check.testing import InMemoryOutbox, run, run_ingest
 from claim_check.testing.clock import ManualClock

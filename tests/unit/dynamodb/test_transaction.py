@@ -14,7 +14,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check.consume.message import Message
 from claim_check.dynamodb.items import item_size, value_size
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
@@ -23,6 +22,7 @@ from claim_check.errors import (
     PermanentError,
     TransactionLimit,
 )
+from claim_check.handler.message import Message
 from claim_check.runtime import Deadline, Runtime
 from tests.support.harness import (
     DOCUMENTS,

@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 from claim_check.testing import run, run_ingest
 from claim_check_examples import documents, inventory
 from demo.sample_files import write_order

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from pypdf import PdfWriter
 
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 from claim_check.testing import run
 from claim_check_examples import evidence
 from claim_check_examples.evidence import CHUNK_BYTES, TEST_VIRUS, extract_text, index, register, scan

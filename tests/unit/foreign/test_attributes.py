@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from claim_check import InvalidSetting
-from claim_check.consume.inbox import message_of
+from claim_check.inbox import message_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.testing import run, run_exported
 from claim_check_ops.dlq.export import export_message

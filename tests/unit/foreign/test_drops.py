@@ -8,8 +8,8 @@ from botocore.exceptions import ClientError
 
 from claim_check import ForeignMessages, PermanentError, Router
 from claim_check.aws.s3 import _put_error
-from claim_check.consume.inbox import message_of
 from claim_check.errors import InvalidSetting, PublishError
+from claim_check.inbox import message_of
 from claim_check.settings import ConsumerSettings, DropLocation
 from tests.support.drop_world import DROPS, FILES, DropWorld, keep_file, notification, through_event_bridge
 from tests.support.foreign_world import notification as through_sns

@@ -15,8 +15,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check import object_keys
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     ErrorCode,
@@ -32,7 +30,7 @@ from claim_check.foreign.extended_client import (
     POINTER_CLASS,
     read,
 )
-from claim_check.limits import USER_ATTRIBUTES_MAX
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import Delivery, MessageAttribute, from_api, from_lambda
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode, encode
@@ -40,7 +38,9 @@ from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim, Inline, UnverifiedClaim, UnverifiedInline
 from claim_check.metrics import Metric
 from claim_check.settings import ConsumerSettings, ForeignMessages, ProducerSettings, WireFormat
-from claim_check.wire_format import (
+from claim_check.spec import object_keys
+from claim_check.spec.limits import USER_ATTRIBUTES_MAX
+from claim_check.spec.wire_format import (
     ATTRIBUTE_CLAIM_CHECK,
     ATTRIBUTE_DEAD_LETTERED,
     ATTRIBUTE_LEGACY_PAYLOAD_SIZE,

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from claim_check.consume.inbox import message_of
 from claim_check.dead_letters.archive import decode_archived, encode_archived
 from claim_check.foreign import Decoded
+from claim_check.inbox import message_of
 from claim_check_ops.dlq import views
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.foreign_world import CONTENT, FOREIGN_BUCKET

@@ -10,9 +10,10 @@ from uuid import UUID
 
 import pytest
 
-from claim_check import Claim, ForeignMessages, InvalidSetting, PermanentError, object_keys
+from claim_check import Claim, ForeignMessages, InvalidSetting, PermanentError
 from claim_check.foreign import Decoded
 from claim_check.messages.envelope_codec import decode, to_document
+from claim_check.spec import object_keys
 from tests.support.foreign_world import CONTENT, FOREIGN, FOREIGN_BUCKET, ForeignWorld, notification, pointer, text
 from tests.support.harness import BUCKET, TENANT
 from tests.support.other_producers import (

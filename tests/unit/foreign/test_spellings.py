@@ -9,8 +9,8 @@ from enum import Enum
 
 import pytest
 
-from claim_check.consume.inbox import message_of
 from claim_check.foreign import Decoded, spellings
+from claim_check.inbox import message_of
 from tests.support.dlq_world import DlqWorld
 from tests.support.foreign_world import CONTENT, FOREIGN_BUCKET, text
 from tests.support.harness import TENANT

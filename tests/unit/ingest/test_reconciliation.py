@@ -12,7 +12,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check import object_keys
 from claim_check.errors import AccessDenied, ReadRefused, Unavailable
 from claim_check.ingest.events import ObjectEvent
 from claim_check.ingest.ledger import LedgerRow
@@ -23,11 +22,12 @@ from claim_check.ingest.reconciliation import (
     LedgerReconciliation,
     prefixes_of,
 )
-from claim_check.limits import INGEST_GRACE_SECONDS
 from claim_check.metrics import Metric
 from claim_check.payloads.objects import ListedObject
 from claim_check.reconciliation import Report
 from claim_check.settings import KeyFilter, ReconciliationSettings
+from claim_check.spec import object_keys
+from claim_check.spec.limits import INGEST_GRACE_SECONDS
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.ledger import InMemoryLedger
 from claim_check.testing.queue import InMemoryQueues

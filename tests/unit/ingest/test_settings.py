@@ -7,12 +7,12 @@ import sys
 
 import pytest
 
-from claim_check import object_keys, tables
 from claim_check.aws.wiring import ingester, ledger_reconciliation
 from claim_check.errors import InvalidSetting
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings, KeyFilter, ReconciliationSettings
-from claim_check.tables import LEDGER_SHARDS
+from claim_check.spec import object_keys, tables
+from claim_check.spec.tables import LEDGER_SHARDS
 
 SHARED = {
     "CLAIM_CHECK_INGEST_NAME": "in",

@@ -14,12 +14,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import claim_check
-from claim_check import object_keys
 from claim_check.errors import InvalidEnvelope, UnsupportedVersion
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode, encode
 from claim_check.messages.payload_kinds import Claim, Inline
-from claim_check.object_keys import NAME_PATTERN
+from claim_check.spec import object_keys
+from claim_check.spec.object_keys import NAME_PATTERN
 
 FOLDER = Path(__file__).parent / "envelopes"
 GOLDEN = {path.stem: path.read_text(encoding="utf-8").rstrip("\n") for path in sorted(FOLDER.glob("*.json"))}

@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from claim_check import object_keys, tables
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table
 from claim_check.errors import (
@@ -28,7 +27,6 @@ from claim_check.errors import (
     TransactionLimit,
     Unavailable,
 )
-from claim_check.limits import OUTBOX_MAX_INLINE_BYTES
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.metrics import Metric
@@ -37,7 +35,9 @@ from claim_check.outbox.rows import OutboxRow
 from claim_check.outbox.sweep import StreamRelay, Sweep
 from claim_check.runtime import Deadline
 from claim_check.settings import OnPoison
-from claim_check.tables import OutboxState
+from claim_check.spec import object_keys, tables
+from claim_check.spec.limits import OUTBOX_MAX_INLINE_BYTES
+from claim_check.spec.tables import OutboxState
 from claim_check.testing.clock import ManualClock
 from tests.support.outbox_world import (
     BEFORE_SEND_SECONDS,

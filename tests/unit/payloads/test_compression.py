@@ -30,13 +30,13 @@ from claim_check.errors import (
     UnsupportedVersion,
 )
 from claim_check.foreign import extended_client
-from claim_check.limits import MIB
 from claim_check.messages.envelope_codec import decode, encode
 from claim_check.payloads import Claim, PayloadStore, compression
 from claim_check.payloads.source import opened
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
 from claim_check.settings import ForeignMessages
+from claim_check.spec.limits import MIB
 from claim_check.testing import InMemoryObjects
 from tests.support.compressors import compressing_with
 from tests.support.fakes.webhooks import InMemoryEndpoints

@@ -12,9 +12,9 @@ from isal import isal_zlib
 
 from claim_check import Claim, PayloadStore
 from claim_check.errors import ChecksumMismatch
-from claim_check.limits import KIB, MIB
 from claim_check.payloads.decompression import payload_body
 from claim_check.payloads.objects import OpenedObject, StoredObject
+from claim_check.spec.limits import KIB, MIB
 from claim_check.testing import InMemoryObjects
 from tests.support.compressors import compressing_with
 

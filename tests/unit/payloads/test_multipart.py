@@ -18,14 +18,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check import limits
 from claim_check.errors import AccessDenied, PayloadConflict, PublishError, Unavailable
-from claim_check.limits import GIB, MIB, S3_MAX_OBJECT_BYTES, S3_MAX_PART_BYTES, S3_MAX_PARTS, S3_MIN_PART_BYTES
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads import source as payload_source
 from claim_check.payloads.objects import UploadedPart, WriteConflict
 from claim_check.payloads.source import CHUNK_BYTES, PayloadSource
 from claim_check.payloads.writer import PayloadWriter
+from claim_check.spec import limits
+from claim_check.spec.limits import GIB, MIB, S3_MAX_OBJECT_BYTES, S3_MAX_PART_BYTES, S3_MAX_PARTS, S3_MIN_PART_BYTES
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.objects import InMemoryObjects
 

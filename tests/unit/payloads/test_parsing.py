@@ -20,10 +20,10 @@ from pydantic import (
     field_validator,
 )
 
-from claim_check.consume.permits import Permit
 from claim_check.errors import ErrorCode
-from claim_check.limits import MIB
 from claim_check.payloads.parsing import json_memory
+from claim_check.sharing.permits import Permit
+from claim_check.spec.limits import MIB
 from claim_check.testing import run, run_ingest
 from tests.support.harness import BUCKET
 from tests.support.json_documents import orders_json

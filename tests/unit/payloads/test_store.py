@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
-from claim_check import Claim, Unavailable, object_keys
+from claim_check import Claim, Unavailable
 from claim_check.errors import ChecksumMismatch, InvalidEnvelope, InvalidEvent, MissingPayload, UntrustedReference
 from claim_check.payloads import PayloadStore
+from claim_check.spec import object_keys
 from claim_check.testing import InMemoryObjects
 
 BUCKET = "acme-documents"

@@ -10,13 +10,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from claim_check import object_keys
 from claim_check.errors import AccessDenied, PayloadConflict, PublishError, Unavailable
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.checksums import Checksum
 from claim_check.payloads.objects import WriteConflict
 from claim_check.payloads.source import PayloadSource
 from claim_check.payloads.writer import PayloadWriter, header_text
+from claim_check.spec import object_keys
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.objects import InMemoryObjects
 

@@ -11,8 +11,8 @@ from boto3.s3.transfer import TransferConfig
 from benchmarks.cpu_share import PERIOD_SECONDS, Quota
 from benchmarks.far_services import far_services
 from benchmarks.figures import function_sizes, peers
-from claim_check.limits import MIB
 from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import MIB
 
 
 @pytest.mark.parametrize("poll_seconds", [0.001, 0.004, 0.01])

@@ -37,7 +37,10 @@ print(json.dumps([sorted(tried), packages, count(botocore.session.Session), coun
 """
 
 
-@pytest.mark.parametrize("function, own_packages", [("consumer", {"consume", "dynamodb"}), ("producer", {"publish"})])
+@pytest.mark.parametrize(
+    "function, own_packages",
+    [("consumer", {"consume", "dynamodb", "handler", "inbox", "sharing"}), ("producer", {"publish"})],
+)
 def test_a_cold_start_makes_one_session_and_imports_only_the_core(function, own_packages) -> None:
     environment = Stand.bare_environment() | VARIABLES | {"DOCUMENTS_TABLE": "documents"}
     command = [sys.executable, "-c", PROGRAM, function]
@@ -48,16 +51,17 @@ def test_a_cold_start_makes_one_session_and_imports_only_the_core(function, own_
     assert HEAVY.intersection(tried) == set()
     assert sessions == 1
     loaded = {name.partition(".")[2] for name in packages if name.startswith("claim_check.")}
-    assert loaded == {"aws", "messages", "payloads", "telemetry", *own_packages}
+    assert loaded == {"aws", "messages", "payloads", "spec", "telemetry", *own_packages}
 
 
 def test_importing_the_limits_module_does_not_load_the_rest_of_the_library() -> None:
     program = (
-        "import sys, claim_check.limits; print(*sorted(name for name in sys.modules if name.startswith('claim_check')))"
+        "import sys, claim_check.spec.limits"
+        "; print(*sorted(name for name in sys.modules if name.startswith('claim_check')))"
         "; print('Producer' in dir(claim_check), claim_check.errors.Conflict is claim_check.Conflict)"
     )
     done = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)
-    assert done.stdout.splitlines() == ["claim_check claim_check.limits", "True True"]
+    assert done.stdout.splitlines() == ["claim_check claim_check.spec claim_check.spec.limits", "True True"]
 
 
 def test_botocore_s3_clients_have_boto3s_transfer_methods(tmp_path, monkeypatch) -> None:

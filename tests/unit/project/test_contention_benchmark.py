@@ -16,7 +16,7 @@ from benchmarks.figure import BenchmarkError
 from benchmarks.figures.contention import figures_of
 from benchmarks.figures.partial_contention import RELEASE
 from benchmarks.stand import Stand
-from claim_check.backoff import MIN_RECEIVE_COUNT
+from claim_check.spec.backoff import MIN_RECEIVE_COUNT
 from tests.releases.released_code import files_of
 
 DRAINED = Result(seconds=10, messages=9, left=0, calls=9, failed_deliveries=0, dead_letters=0, write_units=0, total=9)

@@ -14,9 +14,9 @@ import pytest
 import urllib3
 
 from claim_check import Event, InvalidEvent, Producer, Published, PublishError
-from claim_check.limits import MIB
 from claim_check.payloads import watched_files
 from claim_check.payloads.writer import PayloadWriter
+from claim_check.spec.limits import MIB
 from claim_check.testing import InMemoryObjects
 from claim_check.testing.results import content_of
 from claim_check.testing.world import Simulation

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 import pytest
 
 from claim_check import Event, InvalidEvent, Overtaken, Producer, Published, PublishError, Unpublished
-from claim_check.limits import KIB, MIB
 from claim_check.messages.delivery import SendResult
 from claim_check.messages.envelope_codec import decode
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish import windows
+from claim_check.spec.limits import KIB, MIB
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.world import Simulation, producer_of
 from tests.support.batches import results_of

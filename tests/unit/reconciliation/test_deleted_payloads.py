@@ -16,9 +16,9 @@ from typing import Any, Final
 
 import pytest
 
-from claim_check.consume.inbox import Inbox, message_of
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.handler.message import Message
+from claim_check.inbox import Inbox, message_of
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
 from claim_check.payloads.objects import ListedObject

@@ -6,7 +6,7 @@ import pytest
 
 from claim_check.aws.wiring import load
 from claim_check.errors import InvalidSetting
-from claim_check.function_names import names_a_function
+from claim_check.spec.function_names import names_a_function
 
 
 @pytest.mark.parametrize("reference", ["json.decoder:scanstring", "json.decoder.scanstring", "json/decoder.scanstring"])

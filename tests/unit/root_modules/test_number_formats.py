@@ -7,8 +7,8 @@ from typing import Annotated
 
 import pytest
 
-from claim_check.environment import Range, Settings
 from claim_check.errors import InvalidSetting
+from claim_check.spec.environment import Range, Settings
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistakes
 
 

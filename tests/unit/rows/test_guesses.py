@@ -12,8 +12,8 @@ import pydantic
 import pytest
 
 from claim_check import FileFormat
-from claim_check.limits import MAX_ROW_CHARACTERS
 from claim_check.rows import csv_records
+from claim_check.spec.limits import MAX_ROW_CHARACTERS
 from claim_check.testing import run
 from tests.support.rows import SECRET, error_of, read, read_with_rejects
 

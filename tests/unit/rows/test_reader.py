@@ -11,8 +11,8 @@ import pytest
 
 from claim_check import DeadlineExceeded, InvalidPayload, InvalidSetting, VerifiedStream
 from claim_check.errors import ErrorCode
-from claim_check.limits import MAX_ROW_CHARACTERS, MIB
 from claim_check.rows import text_file
+from claim_check.spec.limits import MAX_ROW_CHARACTERS, MIB
 from claim_check.testing import run
 from tests.support.harness import BUCKET
 from tests.support.rows import error_of, opened, read

@@ -4,7 +4,7 @@ import tracemalloc
 
 import pytest
 
-from claim_check.limits import MIB
+from claim_check.spec.limits import MIB
 from claim_check.sql import statements
 from claim_check.sql.statements import ends_transaction, may_change_session
 

@@ -12,9 +12,9 @@ from aws_lambda_powertools import Logger
 
 from claim_check import errors
 from claim_check.aws.powertools import PowertoolsTelemetry
-from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode
+from claim_check.handler.message import Message
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check_cdk.monitoring.pipeline_alarms import ALARMED_CODES
 from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TTL_SECONDS, Fakes

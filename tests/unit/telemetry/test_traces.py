@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from claim_check.consume.message import Message
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import PermanentError
-from claim_check.limits import SQS_MAX_ATTRIBUTES, USER_ATTRIBUTES_MAX
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import Delivery, MessageAttribute
 from claim_check.messages.event import Event
 from claim_check.settings import WireFormat
+from claim_check.spec.limits import SQS_MAX_ATTRIBUTES, USER_ATTRIBUTES_MAX
 from tests.support.foreign_world import ForeignWorld, text
 from tests.support.harness import EVENT_TYPE, TENANT, Fakes, documents
 

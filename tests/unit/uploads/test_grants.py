@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check import object_keys
 from claim_check.errors import EventTooLarge, InvalidEvent, Unavailable, UploadRefused
-from claim_check.limits import GIB, UNCONFIRMED_SECONDS, UPLOAD_CONFIRM_MARGIN_SECONDS, UPLOAD_GRANT_SECONDS
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim
 from claim_check.metrics import Metric
+from claim_check.spec import object_keys
+from claim_check.spec.limits import GIB, UNCONFIRMED_SECONDS, UPLOAD_CONFIRM_MARGIN_SECONDS, UPLOAD_GRANT_SECONDS
 from claim_check.uploads.grants import MAX_GENERATIONS, to_declaration
 from tests.support.harness import BUCKET, EVENT_TYPE, TENANT
 from tests.support.upload_world import CONTENT, MAX_PAYLOAD, UploadWorld, declaration

@@ -8,8 +8,8 @@ import pytest
 
 from claim_check import Event
 from claim_check.settings import ForeignMessages
+from claim_check.spec.wire_format import ENDPOINT
 from claim_check.webhooks import delivery_id
-from claim_check.wire_format import ENDPOINT
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import EVENT_TYPE, TENANT
 from tests.support.webhook_world import Deliveries

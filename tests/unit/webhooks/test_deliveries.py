@@ -7,14 +7,14 @@ from dataclasses import replace
 import pytest
 
 from claim_check import testing
-from claim_check.consume.inbox import message_of
 from claim_check.errors import ErrorCode, PublishError
+from claim_check.inbox import message_of
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim
 from claim_check.publish.invocation import to_event
+from claim_check.spec.wire_format import ENDPOINT, STORED
 from claim_check.webhooks.https import Answer
-from claim_check.wire_format import ENDPOINT, STORED
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import EVENT_TYPE, TENANT
 from tests.support.upload_world import UploadWorld, declaration

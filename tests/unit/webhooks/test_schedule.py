@@ -8,7 +8,7 @@ import pytest
 
 from claim_check.consume import batch
 from claim_check.errors import ErrorCode
-from claim_check.limits import DAY_SECONDS, SQS_MAX_RECEIVE_COUNT, WEBHOOK_DELAYS
+from claim_check.spec.limits import DAY_SECONDS, SQS_MAX_RECEIVE_COUNT, WEBHOOK_DELAYS
 from claim_check.webhooks.breaker import MAX_PAUSE_SECONDS
 from claim_check.webhooks.endpoints import OPEN_SECONDS
 from claim_check.webhooks.https import TIMEOUT, Answer

@@ -2,7 +2,7 @@
 
 import pytest
 
-from claim_check.backoff import DEFAULT_BACKOFF, receive_count_for
+from claim_check.spec.backoff import DEFAULT_BACKOFF, receive_count_for
 from tests.support.harness import Fakes
 from tests.support.worker_world import VISIBILITY_SECONDS, make_worker
 
@@ -32,7 +32,7 @@ def delays(world, receive, *, times, state="IN_PROGRESS", **row):
 
 @pytest.mark.parametrize("fifo", [False, True])
 def test_a_duplicate_outlasts_a_job_of_six_hours_even_with_the_shortest_delays(fifo, monkeypatch):
-    monkeypatch.setattr("claim_check.backoff.Backoff.pause", lambda self, failures, *_: self.ceiling(failures) / 2)
+    monkeypatch.setattr("claim_check.spec.backoff.Backoff.pause", lambda self, failures, *_: self.ceiling(failures) / 2)
     seconds = delays(Fakes(fifo=fifo), in_a_worker, times=RECEIVES - 1, sqs_message_id="the-original")
     assert sum(seconds) > 6 * 3600
     assert seconds[0] == UNTIL_THE_LEASE_ENDS

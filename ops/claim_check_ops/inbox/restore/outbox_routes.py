@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from claim_check import tables
 from claim_check.aws import wiring
 from claim_check.settings import RelaySettings
+from claim_check.spec import tables
 from claim_check_ops.discovery.deployments import settings_of
 from claim_check_ops.discovery.inventory import current_inventory
 from claim_check_ops.inbox.restore.scans import changed_rows
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
     from claim_check.settings import ConsumerSettings, ProducerSettings
 

@@ -22,7 +22,7 @@ from claim_check_ops.events.republishing import how_to_finish
 from claim_check_ops.inbox.rerun import ALREADY_COMPLETED, KeptMessages, Rerun, RerunPlanner
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow, InboxStore
+    from claim_check.inbox import InboxRow, InboxStore
     from claim_check_ops.events.dead_letters import DeadLetteredMessage, PayloadCheck
 
 _OVERWRITTEN: Final = (

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 
 from claim_check.aws import wiring
-from claim_check.consume.inbox.kept_messages import has_message
 from claim_check.errors import InvalidSetting
-from claim_check.tables import is_database_url
+from claim_check.inbox.kept_messages import has_message
+from claim_check.spec.tables import is_database_url
 from claim_check_ops.inbox.rerun_views import name_events
 from claim_check_ops.inbox.restore.former import InboxComparison
 from claim_check_ops.inbox.restore.outbox_check import OutboxComparison, compare_with_outboxes
@@ -22,7 +22,7 @@ from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import counted
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
+    from claim_check.inbox import InboxRow
     from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages
     from claim_check_ops.inbox.restore.former import MissingEvents
 

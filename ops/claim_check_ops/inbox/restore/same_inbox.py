@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Literal
 
 from claim_check.errors import ClaimCheckError, ReadRefused
-from claim_check.tables import is_database_url
+from claim_check.spec.tables import is_database_url
 
 Sameness = Literal["same", "different", "unknown"]
 
@@ -23,9 +23,9 @@ def sameness(former: str, live: str) -> Sameness:
 
 
 def _ask_servers(former_url: str, live_url: str) -> Sameness:
-    from claim_check.aws.postgres import database  # psycopg is optional
-    from claim_check.aws.postgres_url import parse_url
+    from claim_check.sql.connecting import database  # psycopg is optional
     from claim_check.sql.other_database import IDENTITY
+    from claim_check.sql.url import parse_url
 
     former = database(former_url)
     live = database(live_url)

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from claim_check.consume.inbox import Inbox
 from claim_check.foreign import Decoded
+from claim_check.inbox import Inbox
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.envelope_codec import encode
+from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check.testing import run_exported
 from claim_check.testing.faults import Crash
-from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check_ops.shell.terminal import iso
 from tests.support.blocking_pipeline import BlockingPipeline
 from tests.support.dlq_world import broken

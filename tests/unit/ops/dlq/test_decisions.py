@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from claim_check.consume.inbox import ERASED, SKIPPED
-from claim_check.consume.inbox.rows import NEVER
 from claim_check.errors import InvalidSetting, Stale, Unavailable, UntrustedReference
+from claim_check.inbox import ERASED, SKIPPED
+from claim_check.inbox.rows import NEVER
 from claim_check.settings import ForeignMessages, IngestSettings
 from claim_check.testing.clock import START
 from claim_check_ops.dlq.deletion import Deletion, only_in_inbox

@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 import pytest
 
 from claim_check import ForeignMessages
-from claim_check.foreign.drops import claim_of, event_of
-from claim_check.limits import DAY_SECONDS
+from claim_check.drops.notifications import claim_of, event_of
 from claim_check.messages.envelope_codec import encode
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.dlq import listing, listing_views
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from typer.main import get_command
 
-from claim_check.consume.inbox.rows import REPLACING, RERUN
+from claim_check.inbox.rows import REPLACING, RERUN
 from claim_check.messages.delivery import queue_name
 from claim_check.testing.clock import START
 from claim_check_ops.dlq.commands import app

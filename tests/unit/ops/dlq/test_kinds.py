@@ -10,12 +10,12 @@ from typing import NamedTuple
 import pytest
 
 from claim_check.aws import wiring
-from claim_check.aws.postgres import database
-from claim_check.consume.inbox.rows import RERUN, is_deleted
 from claim_check.errors import Unavailable
+from claim_check.inbox.rows import RERUN, is_deleted
 from claim_check.messages.delivery import queue_name
 from claim_check.settings import ForeignMessages
 from claim_check.sql import Connection
+from claim_check.sql.connecting import database
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.events.selection import Selection

@@ -5,7 +5,7 @@ from itertools import islice
 import pytest
 
 from claim_check import AccessDenied, RetryLater, Unavailable
-from claim_check.limits import DAY_SECONDS
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.dlq.role import ConsumerRole
 from tests.support.dlq_command import Command
 from tests.support.drop_world import DROPS

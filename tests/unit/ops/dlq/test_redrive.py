@@ -8,18 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from claim_check.consume.message import Message
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.messages import redrive_deduplication_id, redriven_copy
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import AccessDenied, ErrorCode, PublishError, Unavailable
-from claim_check.limits import KIB, SQS_MAX_MESSAGE_BYTES
+from claim_check.handler.message import Message
 from claim_check.messages.delivery import Delivery, MessageAttribute
 from claim_check.messages.envelope_codec import encode
 from claim_check.messages.payload_kinds import Claim
 from claim_check.metrics import Metric
 from claim_check.settings import ForeignMessages
-from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
+from claim_check.spec.limits import KIB, SQS_MAX_MESSAGE_BYTES
+from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
 from claim_check_ops.dlq.export import export_message
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner

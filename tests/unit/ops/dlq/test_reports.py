@@ -7,8 +7,8 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check import RetryLater
-from claim_check.consume.inbox import Inbox
 from claim_check.errors import Unavailable
+from claim_check.inbox import Inbox
 from claim_check.settings import ForeignMessages
 from claim_check.testing.clock import START
 from claim_check_ops.discovery.former_retention import former_retention

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.consume.inbox import ERASED
-from claim_check.object_keys import object_key, tenant_prefix
+from claim_check.inbox import ERASED
 from claim_check.settings import ForeignMessages
+from claim_check.spec.object_keys import object_key, tenant_prefix
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.others import Owner, needed_payloads
 from claim_check_ops.erase.report import ErasureReport

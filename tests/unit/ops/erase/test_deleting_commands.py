@@ -13,15 +13,15 @@ from botocore.exceptions import ClientError
 
 from claim_check import Event, PermanentError
 from claim_check.aws import wiring
-from claim_check.aws.archive import S3DeadLetterArchive
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
-from claim_check.consume.inbox.rows import is_deleted, is_erased
 from claim_check.dead_letters.archive import ArchivedMessage
+from claim_check.dead_letters.bucket import S3DeadLetterArchive
+from claim_check.inbox.rows import is_deleted, is_erased
 from claim_check.messages.delivery import from_api, queue_name
-from claim_check.object_keys import id_hash, object_key
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, OutboxSettings, ProducerSettings, WebhookSettings
+from claim_check.spec.object_keys import id_hash, object_key
 from claim_check.webhooks.endpoints import Endpoint
+from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery.inventory import Inventory, WorkersUnknown
 from claim_check_ops.shell.aws import get_queue
 from tests.support.deployed import run_command

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from claim_check.consume.inbox import PAUSED
+from claim_check.inbox import PAUSED
 from claim_check.states.event_state import state_of
 from claim_check.testing.clock import START
 from claim_check_ops.dlq.report import Moved, Report

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from claim_check.consume.inbox import InboxRow
-from claim_check.consume.inbox.rows import REPLACING
+from claim_check.inbox import InboxRow
+from claim_check.inbox.rows import REPLACING
 from claim_check_ops.events.completed_rows import find_completed
 from claim_check_ops.events.lookup import find
 from tests.support.status_world import (

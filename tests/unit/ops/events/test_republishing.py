@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.consume.inbox.rows import DELETED, Position
+from claim_check.inbox.rows import DELETED, Position
 from claim_check_ops.events.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
 from claim_check_ops.inbox.rerun import KeptMessages, RerunPlanner
 from tests.support.harness import Fakes

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from claim_check.object_keys import key_hash
+from claim_check.spec.object_keys import key_hash
 from claim_check.testing.clock import START
 from claim_check_ops.events.dead_letters import redacted
 from claim_check_ops.events.row_views import row_document

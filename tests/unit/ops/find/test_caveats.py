@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.tables import inbox_key
+from claim_check.spec.tables import inbox_key
 from claim_check_ops.events.selection import Selection
 from claim_check_ops.find.caveats import caveats_among
 from claim_check_ops.find.results import FoundEvent, Gap

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check.errors import AccessDenied
-from claim_check.object_keys import object_key
+from claim_check.spec.object_keys import object_key
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.events.selection import Selection
 from claim_check_ops.find.command import _summary

@@ -11,8 +11,8 @@ import pytest
 from claim_check.errors import Unavailable
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.envelope_codec import encode
+from claim_check.spec.tables import dead_letter_key
 from claim_check.states.reader import EventStates
-from claim_check.tables import dead_letter_key
 from claim_check.testing.faults import Crash
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.erase.erasure import Erasure

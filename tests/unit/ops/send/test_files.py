@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from claim_check.errors import EventTooLarge, InvalidEvent, Overtaken, PublishError
-from claim_check.limits import MIB
 from claim_check.messages.payload_kinds import Claim
 from claim_check.publish.sender import Published, Unpublished
+from claim_check.spec.limits import MIB
 from claim_check_ops.send import BATCHED_BYTES, File, checked_files, send_files
 from tests.support.payload_sources import Sources
 from tests.support.send_world import BUCKET, FIFO, STANDARD, SenderOnFakes

@@ -11,14 +11,14 @@ from unittest.mock import patch
 import pytest
 
 from claim_check.aws import wiring
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
-from claim_check.consume.inbox import InboxRow
 from claim_check.errors import ErrorCode
+from claim_check.inbox import InboxRow
 from claim_check.outbox.rows import OutboxRow
 from claim_check.settings import ConsumerSettings, IngestSettings, ProducerSettings, RelaySettings, WebhookSettings
-from claim_check.tables import InboxState, OutboxState
+from claim_check.spec.tables import InboxState, OutboxState
 from claim_check.testing.clock import START
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
+from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.events import lookup
 from claim_check_ops.shell import aws

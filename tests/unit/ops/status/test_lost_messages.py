@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.consume.inbox.rows import FILE_ID_PREFIX
+from claim_check.inbox.rows import FILE_ID_PREFIX
 from claim_check.testing.clock import START
 from tests.support.status_world import DELAYED, DLQ, IN_FLIGHT, QUEUE, VISIBLE, row
 from tests.unit.ops.status.test_checks import seen

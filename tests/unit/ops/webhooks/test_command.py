@@ -4,8 +4,8 @@ import uuid
 
 import pytest
 
-from claim_check.aws.endpoint_table import DynamoDbEndpoints
 from claim_check.settings import WebhookSettings
+from claim_check.webhooks.table import DynamoDbEndpoints
 from tests.support.deployed import run_command
 from tests.support.shared_pipelines import SharedPipelines
 

@@ -1,0 +1,183 @@
+"""Recognizes messages about files that are uploaded to a bucket (``load_from``), and builds an event for each file.
+
+Such a message is usually an S3 notification. It can also be an envelope from the CLI: ``catch-up`` sends envelopes for
+files that are already in the bucket, and ``inbox rerun`` sends them for files to process again. In every case, the
+message only identifies the object. The tenant, event type, and event ID are derived from the object and the consumer's
+settings.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from claim_check.errors import InvalidEnvelope, PermanentError, UntrustedReference
+from claim_check.foreign.extended_client import is_marked, unwrapped
+from claim_check.inbox.rows import FILE_ID_PREFIX
+from claim_check.ingest.events import ObjectEvent, OtherEvent
+from claim_check.ingest.notifications import TEST_EVENT, parse
+from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import from_document, is_pinned_reference
+from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim, UnverifiedClaim
+from claim_check.settings import DEDUPLICATING_MODES
+from claim_check.spec.media_types import media_type_of
+
+if TYPE_CHECKING:
+    from claim_check.messages.delivery import Delivery
+    from claim_check.payloads.objects import StoredObject
+    from claim_check.settings import DropLocation, OncePer
+
+
+def files_in(delivery: Delivery) -> list[str] | None:
+    """Split an S3 notification into one message body for each uploaded file.
+
+    Test notifications, folders, and deletions are left out. A malformed record is kept, so that it's dead-lettered. An
+    envelope that points to an uploaded file is returned as a single body. For any other message, return None.
+    """
+    try:
+        received = unwrapped(delivery)
+    except PermanentError:
+        return None
+    if is_marked(received):
+        return None
+    match received.document:
+        case {"payloadRef": reference} if is_pinned_reference(reference):
+            return [received.body]
+        case {"Records": list(records)} if any(map(_is_from_s3, records)):
+            bodies = [json.dumps({"Records": [record]}) for record in records]
+        case {"source": "aws.s3", "detail-type": str()}:
+            bodies = [received.body]
+        case {"Service": "Amazon S3", "Event": event} if event == TEST_EVENT:
+            bodies = []
+        case _:
+            return None
+    return [body for body in bodies if not _is_ignored(body)]
+
+
+def read_file(body: str, locations: Sequence[DropLocation]) -> Envelope:
+    """Return the event for one of the bodies that `files_in` returned.
+
+    Raises:
+        InvalidEnvelope: The body is malformed.
+        UntrustedReference: The object isn't in any of the locations.
+    """
+    document = json.loads(body)
+    if is_pinned_reference(document.get("payloadRef")):
+        return _read_envelope(document, locations)
+    record = _record(body)
+    if not isinstance(record, ObjectEvent):
+        raise InvalidEnvelope(f"S3 notification: {record}")
+    if record.etag is None or record.size is None:
+        raise InvalidEnvelope("S3 notification: object: expected an ETag and a size")
+    claim = claim_of(
+        bucket=record.bucket, key=record.key.text, version_id=record.version_id, etag=record.etag, size=record.size
+    )
+    dropped_at = _time(record.occurred_at)
+    return event_of(claim, locations, dropped_at=dropped_at, published_at=dropped_at)
+
+
+def claim_of(*, bucket: str, key: str, version_id: str | None, etag: str, size: int) -> PinnedClaim:
+    """Return a file's claim. Notifications and listings have no media type, so it's taken from the file extension."""
+    return PinnedClaim(
+        bucket=bucket, key=key, version_id=version_id, etag=etag, content_type=media_type_of(key), content_length=size
+    )
+
+
+def claim_of_stored(bucket: str, key: str, stored: StoredObject) -> PinnedClaim:
+    """Return the same claim for a stored object that its S3 notification would produce.
+
+    S3 listings give an unversioned object the version ID ``null``, which is treated as no version.
+    """
+    version_id = None if stored.version_id == "null" else stored.version_id
+    return claim_of(bucket=bucket, key=key, version_id=version_id, etag=stored.etag or "", size=stored.content_length)
+
+
+def event_of(
+    claim: PinnedClaim, locations: Sequence[DropLocation], *, dropped_at: datetime | None, published_at: datetime | None
+) -> Envelope:
+    """Build the event for a file that was uploaded to a drop location.
+
+    Raises:
+        UntrustedReference: The object is in none of the locations.
+    """
+    location = location_of(claim, locations)
+    identity = identity_of(claim, location.once_per)
+    kind = ComparedClaim if location.once_per in DEDUPLICATING_MODES else PinnedClaim
+    return Envelope(
+        message_id=identity,
+        idempotency_key=identity,
+        event_type=location.event_type,
+        tenant_id=location.tenant_id,
+        occurred_at=dropped_at,
+        published_at=published_at,
+        domain_ref={},
+        payload=kind(**asdict(claim)),
+    )
+
+
+def location_of(claim: UnverifiedClaim, locations: Sequence[DropLocation]) -> DropLocation:
+    """Return the ``load_from`` location that contains a file.
+
+    Raises:
+        UntrustedReference: The object is in none of the locations.
+    """
+    for location in locations:
+        if location.contains(claim.bucket, claim.key):
+            return location
+    raise UntrustedReference("bucket, key: not in any of this consumer's locations. Fix: check load_from")
+
+
+def is_folder(key: str, size: int | None) -> bool:
+    """Return whether an object is the empty marker that "Create folder" in the S3 console writes."""
+    return key.endswith("/") and not size
+
+
+def identity_of(claim: UnverifiedClaim, once_per: OncePer | None) -> str:
+    """Return a file's event ID.
+
+    The ID is a hash, so that logging it doesn't reveal the object key. Inbox rows are keyed by this ID, so the way it's
+    computed must never change.
+    """
+    parts = [claim.bucket, claim.key]
+    if once_per == "content" or (once_per != "name" and claim.version_id is None):
+        parts += ["etag", str(claim.etag)]
+    elif once_per != "name":
+        parts += ["version", str(claim.version_id)]
+    return FILE_ID_PREFIX + hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:32]
+
+
+def _read_envelope(document: Any, locations: Sequence[DropLocation]) -> Envelope:
+    sent = from_document(document, binary=True)
+    if not isinstance(sent.payload, PinnedClaim):
+        raise InvalidEnvelope("payloadRef: expected the claim of a file")
+    claim = replace(sent.payload, content_type=media_type_of(sent.payload.key))
+    return event_of(claim, locations, dropped_at=sent.occurred_at, published_at=sent.published_at)
+
+
+def _time(seconds: float | None) -> datetime | None:
+    try:
+        return None if seconds is None else datetime.fromtimestamp(seconds, UTC)
+    except (OverflowError, ValueError):
+        raise InvalidEnvelope("S3 notification: its time is out of range") from None
+
+
+def _is_from_s3(record: object) -> bool:
+    return isinstance(record, dict) and record.get("eventSource") == "aws:s3"
+
+
+def _record(body: str) -> ObjectEvent | OtherEvent | PermanentError:
+    try:
+        return parse(body)[0]
+    except PermanentError as error:
+        return error
+
+
+def _is_ignored(body: str) -> bool:
+    record = _record(body)
+    if isinstance(record, ObjectEvent):
+        return record.action != "put" or is_folder(record.key.text, record.size)
+    return isinstance(record, OtherEvent)

@@ -1,0 +1,95 @@
+"""Handles S3 notifications that don't map to exactly one event.
+
+A notification may list several files, or no file that should be loaded. It may also report a file that was uploaded
+before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading
+from claim_check.drops.notifications import files_in
+from claim_check.messages.payload_kinds import ComparedClaim
+
+if TYPE_CHECKING:
+    from claim_check.drops.repeated_uploads import RepeatedUploads
+    from claim_check.inbox import HeldLease
+    from claim_check.messages.delivery import Delivery
+    from claim_check.messages.envelope import Envelope
+    from claim_check.runtime import Deadline
+    from claim_check.telemetry import Telemetry
+
+
+class DropProcessor:
+    """A `MessageProcessor` that splits an S3 notification into one message for each file.
+
+    Each of those messages is passed to ``events``, has its own inbox row, and is dead-lettered separately. The
+    notification is acknowledged only after the messages for all of its files have been acknowledged.
+    """
+
+    def __init__(self, events: MessageProcessor[Envelope], telemetry: Telemetry, uploads: RepeatedUploads) -> None:
+        self.takes_one_message = events.takes_one_message
+        self._uploads = uploads
+        self._events = events
+        self._telemetry = telemetry
+
+    def read(self, delivery: Delivery) -> Reading[Envelope]:
+        return self._events.read(delivery)
+
+    def process(
+        self,
+        reading: Reading[Envelope],
+        *,
+        deadline: Deadline,
+        lease_seconds: float,
+        alone: bool,
+        on_lease: Callable[[HeldLease], object] | None = None,
+    ) -> Outcome:
+        """Process a message. If it's about several files, process them one at a time."""
+
+        def process(file: Reading[Envelope]) -> Outcome:
+            event = file.content
+            if event is not None and file.error is None and isinstance(event.payload, ComparedClaim):
+                judged = self._uploads.judge(file, event)
+                if isinstance(judged, Outcome):
+                    return judged
+                file = judged
+            return self._events.process(
+                file, deadline=deadline, lease_seconds=lease_seconds, alone=alone, on_lease=on_lease
+            )
+
+        if reading.content is not None or reading.error is not None:
+            return process(reading)
+        outcomes = [process(replace(self.read(part), held=reading.held)) for part in _parts(reading.delivery)]
+        if not outcomes:
+            event = "acknowledged a notification that has no file to load"
+            self._telemetry.log("info", event, sqsMessageId=reading.delivery.sqs_message_id)
+        for outcome in outcomes:
+            if outcome.name is not None:
+                self._telemetry.count(outcome.name)
+        return _combined(outcomes)
+
+
+def _parts(delivery: Delivery) -> Iterator[Delivery]:
+    """Yield one delivery for each file in a notification.
+
+    Each delivery gets its own SQS message ID, because the inbox dead-letters a given ID only once.
+    """
+    for number, body in enumerate(files_in(delivery) or (), start=1):
+        yield replace(delivery, body=body, sqs_message_id=f"{delivery.sqs_message_id}.{number}")
+
+
+def _combined(outcomes: Sequence[Outcome]) -> Outcome:
+    unfinished = [outcome for outcome in outcomes if not outcome.acknowledged]
+    if not unfinished:
+        return Outcome(None, acknowledged=True)
+    delays = [outcome.hide_seconds for outcome in unfinished if outcome.hide_seconds is not None]
+    return Outcome(
+        None,
+        hide_seconds=max(delays, default=None),
+        infrastructure=all(outcome.infrastructure for outcome in unfinished),
+        set_aside=any(outcome.set_aside for outcome in unfinished),
+    )

@@ -1,0 +1,111 @@
+"""Compresses the message stored in an inbox item, if that can save a DynamoDB write unit.
+
+The compressed bytes are stored as a string, with seven bits per character. This format is stored, so don't change it.
+
+See docs/internals/decisions.md#completed-rows-keep-their-message.
+"""
+
+from __future__ import annotations
+
+import math
+import zlib
+from collections.abc import Mapping
+from typing import Any, Final
+
+from claim_check.dynamodb.message_dictionary import DICTIONARY
+from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES
+from claim_check.spec.limits import KIB
+
+WRITE_UNIT_BYTES: Final = KIB
+
+_MESSAGE: Final = "message"
+_MARK: Final = "z1"
+"""The prefix that identifies the format and dictionary. No JSON starts with it."""
+
+_ZERO_IF_ABSENT: Final = ("leaseUntil", "attemptsSpent")
+"""Attributes to omit from a completed row if they're zero. A condition that compares one must allow for that.
+
+Omitting them leaves space for about 70 more bytes of JSON.
+"""
+
+_SHORTEST_BYTES: Final = 50
+"""A lower bound on the size of a compressed message."""
+
+_RAW_DEFLATE: Final = -13
+"""The zlib ``wbits`` for no header or checksum, and an 8 KiB window that fits the dictionary and any message."""
+
+_MEMORY_LEVEL: Final = 5
+"""The zlib ``memLevel``. Higher levels take longer to initialize, and don't compress short messages any better."""
+
+_BITS: Final = 7
+_LOW_BITS: Final = bytes(byte & 0x7F for byte in range(256))
+_HIGH_BIT: Final = bytes(byte >> _BITS for byte in range(256))
+_BIT_AS_HIGH_BIT: Final = [bytes((byte >> bit & 1) << _BITS for byte in range(256)) for bit in range(_BITS)]
+_INSTEAD_OF_NUL: Final = "\x80"
+"""The replacement for NUL characters, which many programs reject when a table is exported to them."""
+
+
+def with_compressed_message(item: dict[str, Any]) -> dict[str, Any]:
+    """Return the item to store, with its message compressed if that can save a write unit."""
+    message = item.get(_MESSAGE, "")
+    if not message.startswith("{"):
+        return item
+    content = message.encode()
+    size = _size_at_most(item)
+    if _write_units(size - len(content) + _SHORTEST_BYTES) >= _write_units(size) or len(content) > KEPT_MESSAGE_BYTES:
+        return item
+    compressor = zlib.compressobj(wbits=_RAW_DEFLATE, memLevel=_MEMORY_LEVEL, zdict=DICTIONARY)
+    compressed = _MARK + _to_text(compressor.compress(content) + compressor.flush())
+    if len(compressed.encode()) >= len(content):
+        return item
+    stored = item | {_MESSAGE: compressed}
+    if item["state"] == "COMPLETED":
+        for name in _ZERO_IF_ABSENT:
+            if not stored[name]:
+                del stored[name]
+    return stored
+
+
+def with_plain_message(item: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Reverse `with_compressed_message`. A message that can't be decompressed is left unchanged."""
+    message = item.get(_MESSAGE)
+    if not isinstance(message, str) or not message.startswith(_MARK):
+        return item
+    decompressor = zlib.decompressobj(wbits=_RAW_DEFLATE, zdict=DICTIONARY)
+    try:
+        plain = decompressor.decompress(_from_text(message.removeprefix(_MARK)), KEPT_MESSAGE_BYTES + 1).decode()
+    except (ValueError, zlib.error):
+        return item
+    return {**item, _MESSAGE: plain} if decompressor.eof else item
+
+
+def _write_units(size: int) -> int:
+    return math.ceil(size / WRITE_UNIT_BYTES)
+
+
+def _size_at_most(item: Mapping[str, Any]) -> int:
+    """Return an upper bound on the size of an item of strings and numbers. The exact `item_size` is slower."""
+    values = [len(value.encode()) if type(value) is str else len(str(value)) // 2 + 2 for value in item.values()]
+    return sum(map(len, item)) + sum(values)
+
+
+def _to_text(data: bytes) -> str:
+    """Encode bytes as text: first each byte's low seven bits, then the high bits, packed seven to a character."""
+    data += b"\x01" * (-len(data) % _BITS)  # decompression ignores this padding
+    high_bits = sum(int.from_bytes(data[bit::_BITS].translate(_HIGH_BIT)) << bit for bit in range(_BITS))
+    characters = data.translate(_LOW_BITS) + high_bits.to_bytes(len(data) // _BITS)
+    return characters.decode("ascii").replace("\0", _INSTEAD_OF_NUL)
+
+
+def _from_text(text: str) -> bytes:
+    """Reverse `_to_text`. Raise `ValueError` if the string isn't in that format."""
+    characters = text.replace(_INSTEAD_OF_NUL, "\0").encode("ascii")
+    groups, rest = divmod(len(characters), _BITS + 1)
+    if rest:
+        raise ValueError("the text is incomplete")
+    length = groups * _BITS
+    data = bytearray(characters[:length])
+    for bit in range(_BITS):
+        high_bits = characters[length:].translate(_BIT_AS_HIGH_BIT[bit])
+        data[bit::_BITS] = (int.from_bytes(data[bit::_BITS]) | int.from_bytes(high_bits)).to_bytes(len(high_bits))
+    return bytes(data)

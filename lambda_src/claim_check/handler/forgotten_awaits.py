@@ -1,0 +1,46 @@
+"""Fails the commit after a statement such as ``save(tx)``, where ``save`` is an async function and so never runs.
+
+Python reports a coroutine that's dropped unstarted only by calling a function in `warnings`, which this module wraps.
+"""
+
+from __future__ import annotations
+
+import sys
+import warnings
+from contextlib import suppress
+from functools import cache
+from types import CoroutineType, FrameType
+from typing import Any, Final
+
+from claim_check.errors import InvalidSetting
+from claim_check.handler.commit_checks import current_transaction, refuse
+
+_HOOK: Final = "_warn_unawaited_coroutine"
+_NOT_AWAITED: Final = (
+    "the async function {} was called without await, so it never ran, and nothing was committed. Fix: await it, in a "
+    "function that's async too"
+)
+
+
+@cache
+def watch_for_forgotten_awaits() -> None:
+    """Start watching in this process. Python still issues its own warning."""
+    warn = getattr(warnings, _HOOK)
+
+    def refuse_and_warn(coroutine: CoroutineType[Any, Any, Any]) -> None:
+        transaction, frame = current_transaction(), coroutine.cr_frame
+        has_transaction = frame and transaction and any(value is transaction for value in frame.f_locals.values())
+        if has_transaction and _discards_result_of_call(sys._getframe(1)):  # noqa: SLF001 - documented
+            with suppress(InvalidSetting):
+                refuse(InvalidSetting(_NOT_AWAITED.format(coroutine.__qualname__)))
+        warn(coroutine)
+
+    setattr(warnings, _HOOK, refuse_and_warn)
+
+
+def _discards_result_of_call(frame: FrameType) -> bool:
+    """Tell such a statement from right code that drops a coroutine, as a task does that's canceled in time."""
+    from opcode import opname  # rarely needed
+
+    names = [opname[code] for code in frame.f_code.co_code[: frame.f_lasti + 1 : 2] if opname[code] != "CACHE"]
+    return names[-1] == "POP_TOP" and names[-2].startswith("CALL")

@@ -1,0 +1,73 @@
+"""Rejects the writes through a handler's transaction that a well-known decorator would lose or repeat.
+
+- Powertools records an idempotent function as done before the transaction commits, and skips it on a retry.
+- A retry decorator calls its function again without undoing the earlier try's writes.
+
+Only the writing thread's stack is searched, so a thread that such a function starts goes unnoticed. Reading another
+thread's stack for each write could deadlock Python 3.11: https://github.com/python/cpython/issues/106883
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+from collections import OrderedDict
+from types import FrameType
+from typing import Final
+
+from claim_check.errors import InvalidSetting
+from claim_check.handler.commit_checks import refuse
+
+_IDEMPOTENCY: Final = "aws_lambda_powertools.utilities.idempotency.idempotency"
+_RETRY_LIBRARIES: Final = frozenset({"backoff", "stamina", "tenacity"})
+_LIBRARIES: Final = (_IDEMPOTENCY, *_RETRY_LIBRARIES)
+
+_COMMITTERS: Final = ("claim_check.handler.repeats", "claim_check.handler.loads.")
+"""The modules whose calls of a handler or of ``apply`` include the commit. A decorator further out is harmless."""
+
+_REMEMBERED_CALLS: Final = 100
+
+_SKIPPABLE: Final = (
+    "this write through tx is inside one of Powertools' idempotent functions, which is recorded as done before tx "
+    "commits. A retry would skip it, and lose the write. Fix: write outside that function. If its key isn't the "
+    "event's ID, also store that key through tx, and skip the write if the key exists"
+)
+_RETRIED: Final = (
+    "a retry decorator called {} again, but its earlier try has written through tx, so those writes would be applied "
+    "twice. Fix: move the decorator to a function that doesn't use tx, or remove it and set the pipeline's retry_for"
+)
+
+
+def may_be_decorated() -> bool:
+    """Return whether the application has imported any of the decorators. If not, `check_write` does nothing."""
+    return any(library in sys.modules for library in _LIBRARIES)
+
+
+def check_write(transaction: object, kept_writes: int | None = None, *, commits_itself: bool = False) -> None:
+    """Refuse a write that's about to be made, if a decorator makes it unsafe.
+
+    ``kept_writes`` counts the transaction's writes so far, without those that were undone. If it's None, retries are
+    not checked. A write that ``commits_itself``, as a load does, is safe inside an idempotent function.
+    """
+    callee = inspect.currentframe() if may_be_decorated() else None
+    while callee is not None and (caller := callee.f_back) is not None:
+        module = str(caller.f_globals.get("__name__"))
+        if module.startswith(_COMMITTERS):
+            return
+        if module == _IDEMPOTENCY and not commits_itself:
+            refuse(InvalidSetting(_SKIPPABLE), transaction)
+        if kept_writes is not None and module.partition(".")[0] in _RETRY_LIBRARIES:
+            _check_try(transaction, caller, callee, kept_writes)
+        callee = caller
+
+
+def _check_try(transaction: object, retrying: FrameType, attempt: FrameType, kept_writes: int) -> None:
+    """Compare a try with the latest one of the same retry loop that wrote. Each try has a frame of its own."""
+    tries: OrderedDict[object, tuple[FrameType, int]] = vars(transaction).setdefault("_tries", OrderedDict())
+    key = retrying, attempt.f_code
+    earlier, kept_before = tries.pop(key, (attempt, kept_writes))
+    tries[key] = attempt, kept_before
+    if len(tries) > _REMEMBERED_CALLS:  # frames keep their variables in memory
+        tries.popitem(last=False)
+    if earlier is not attempt and kept_writes > kept_before:
+        refuse(InvalidSetting(_RETRIED.format(attempt.f_code.co_qualname)), transaction)

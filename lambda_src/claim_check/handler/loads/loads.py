@@ -1,0 +1,455 @@
+"""Implements `tx.load`, which applies items in batches and can resume after an interruption.
+
+Each batch is committed together with the load's *position*, which is stored in the inbox row. The position holds the
+number of items committed so far, across all the handler's loads, and a digest (hash) of those items. A later attempt
+reads the committed items again without applying them, and compares the digest before it writes anything.
+
+Two more checks apply when a load resumes:
+
+- If the payload file has been replaced since the last commit, each item must contain its own data, as a CSV row does.
+  An item that is only an offset or a key is rejected, because it could point to different data in the new file without
+  changing the digest.
+- If the file or its specified format has changed, ambiguous dates and numbers must be parsed as they were before.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import threading
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from claim_check.errors import CommitFailed, DeadlineExceeded, InvalidPayload, InvalidSetting, NoTurn
+from claim_check.handler.calling import synchronous
+from claim_check.handler.commit import SAME_ITEM, EmptyKey, TransactionConflict
+from claim_check.handler.commit_checks import duplicate_with_other_writes
+from claim_check.handler.frameworks.orms import watching_batch
+from claim_check.handler.loads.calls import Call
+from claim_check.handler.loads.items import Batch, ItemSource
+from claim_check.handler.loads.kept_state import KeptState
+from claim_check.handler.loads.records import are_lines_of_payload, carries_data
+from claim_check.handler.loads.size import BatchSize
+from claim_check.handler.loads.staged_only import (
+    NOTHING_WRITTEN,
+    StagedOnly,
+    has_duplicate,
+    state_after,
+    state_after_trial,
+    with_state,
+    without_state,
+)
+from claim_check.handler.progress import SKIP_FIX, START_OVER
+from claim_check.handler.races import LostRace, error_of_refusal, errors_of_consistent_reads, is_interruption
+from claim_check.handler.repeats import Repeats
+from claim_check.inbox.rows import Position
+
+if TYPE_CHECKING:
+    from claim_check.handler.progress import Progress
+    from claim_check.handler.transaction import BaseTransaction
+
+_DIGEST_LENGTH: Final = 32
+_SHORT_LENGTH: Final = 16
+_NEXT_LOAD: Final = b"\n"
+"""Separates a handler's loads in the digest. An encoded item never contains a newline."""
+
+_BEFORE_LOAD: Final = (
+    "the handler has {} before tx.load(), which commits each batch separately. Fix: to replace a table's rows, "
+    "see docs/guides/large-loads.md#replace-a-snapshot. For another write that must run once and first, see that "
+    "page's #rules-for-a-load. If every batch needs it, like a lock or a setting, move it into apply(batch, tx). If it "
+    "can wait, move it after the last load"
+)
+_IN_ITERATOR: Final = (
+    "the iterator of tx.load() has {}, which it would do again after an interruption. Fix: do that in apply(batch, tx)"
+)
+_OTHER_ITEMS: Final = (
+    "the items of tx.load() differ from the {:,} that an earlier attempt committed, so nothing more was written. Fix: "
+    "pass the same items in the same order in each attempt, and create IDs and timestamps in apply(batch, tx). If "
+    "you have changed the iterator, the file's format, or which rows a model rejects, undo that and deal with bad "
+    "items in apply. If you have upgraded claim-check-sqs, deploy the previous version until the load has finished. "
+    f"Then redrive the message if it's dead-lettered; {SKIP_FIX}. To start over, {START_OVER}"
+)
+_WITHOUT_DATA: Final = (
+    "the file has changed, and the {:,} committed items cannot show that their data is the same: tx.load() was given "
+    "plain values, such as offsets or keys, instead of records. None of the new file was loaded. Fix: deploy a "
+    "handler whose apply corrects or skips the bad item, then run claim-check dlq replace with the exact file that "
+    "these items came from"
+)
+_READ_DIFFERENTLY: Final = (
+    "dates or numbers in the {:,} committed rows would be read differently in the new file, so none of it was "
+    "loaded. Fix: run claim-check dlq replace with a file that keeps the old order of day and month, and the old "
+    f"decimal mark. If the committed rows are the wrong ones, {START_OVER}"
+)
+_OTHER_FORMAT: Final = (
+    "the format that rows() is given has changed, and the {:,} committed rows would now have other values, so nothing "
+    "more was written. Fix: finish this load with the previous format, and with the previous version of "
+    f"claim-check-sqs if you have upgraded it. If the committed values are the wrong ones, {START_OVER}"
+)
+_NO_PROGRESS: Final = (
+    "time ran out before tx.load() committed any item in this attempt. Fix: raise the timeout or memory_size_mib if "
+    "validating the file, reading past the committed items, or one batch takes that long; or lower size"
+)
+_AT_THE_SAME_TIME: Final = "tx.load() was called while another load was running. Fix: run them one after the other"
+_STILL_RUNNING: Final = "the handler returned while tx.load() was running. Fix: wait for threads and tasks"
+
+_SLOW_SPLITS: Final = 50
+_KEEPS_SPLITTING: Final = (
+    "the load is slow, because apply(batch, tx) keeps catching errors or leaving its loop early, which splits its "
+    "batches down to single items. Fix: skip duplicates with ON CONFLICT DO NOTHING, and filter items in the iterator. "
+    "For other bad rows, see docs/guides/large-loads.md#skip-a-bad-item"
+)
+
+
+class SimulatedConflict(TransactionConflict):
+    """A conflict that the test kit raises. No other writer is involved, so a repeat of the batch must write as much."""
+
+
+class _MayLackItems(Exception):
+    """``apply`` has returned, but may have skipped good items along with a bad one."""
+
+
+class _Digest(NamedTuple):
+    """The parts of `Position.digest`.
+
+    Attributes:
+        items: A hash of the committed items. For ``message.rows()``, the raw cells are hashed, so correcting the
+            handler's row model doesn't change the hash.
+        resolutions: A hash of how ambiguous dates and numbers were parsed, such as whether ``01/02/2026`` was taken to
+            be in January or February.
+        file: A hash of the payload that the last committed item came from.
+        formats: A hash of the formats passed to ``message.rows()``. It's omitted if there were none.
+        staged_only: Set if the load has written only outbox events so far. Such a load may skip duplicate events,
+            because it has no other writes that could be applied twice. In the digest string, this value is appended to
+            ``formats``, instead of being a fifth part.
+    """
+
+    items: str
+    resolutions: str = ""
+    file: str = ""
+    formats: str = ""
+    staged_only: StagedOnly | None = None
+
+    @classmethod
+    def parse(cls, stored: str) -> _Digest:
+        items, resolutions, file, formats = [*stored.split("."), "", "", ""][:4]
+        return cls(items, resolutions, file, *without_state(formats))
+
+    def __str__(self) -> str:
+        parts = [self.items, self.resolutions, self.file, with_state(self.formats, self.staged_only)]
+        return ".".join(parts).removesuffix(".")
+
+
+class Loads:
+    """Runs a handler's ``tx.load`` calls, one after another. Each invocation of the handler has its own instance."""
+
+    def __init__(self, progress: Progress, transaction: BaseTransaction) -> None:
+        self._progress = progress
+        self._handlers_transaction = transaction
+        self._digest = hashlib.sha256()
+        self._resolutions = hashlib.sha256()
+        self._file = ""
+        self._formats = ""
+        self._loads = 0
+        self._items = 0
+        self._items_before = 0
+        """The number of items in the loads before the current one."""
+        self._staged_only = _staged_only_at_start(progress)
+        self._slowest_seconds = 0.0
+        self._split_pairs = 0
+        self._running = threading.Lock()
+        progress.finish_loads = self._finish
+
+    @property
+    def items(self) -> int:
+        """The number of items that this call's loads have committed or skipped."""
+        return self._items
+
+    def _finish(self, error: Exception | None) -> Position:
+        """Check the state that the handler left its loads in, and return their position, including skipped items."""
+        progress = self._progress
+        progress.has_only_staged = self._staged_only is not None
+        if self._running.locked():
+            progress.failure = error or InvalidSetting(_STILL_RUNNING)
+        has_returned = error is None and progress.failure is None
+        if has_returned and has_duplicate(self._staged_only) and self._handlers_transaction._writes_more_than_events():  # noqa: SLF001 - private to hide it from handlers
+            progress.failure = duplicate_with_other_writes(None)
+        return Position(self._loads, self._items)
+
+    def run(self, items: Iterable[Any], apply: Callable[..., object], size: int | None) -> int:
+        """Run one ``tx.load`` call: apply and commit the items in batches, and return the number of items.
+
+        See `BaseTransaction.load` for the arguments and errors.
+        """
+        progress = self._progress
+        if progress.failure is not None:
+            raise progress.failure
+        if not self._running.acquire(blocking=False):
+            progress.failure = InvalidSetting(_AT_THE_SAME_TIME)
+            raise progress.failure
+        try:
+            return self._run(items, apply, size)
+        except Exception as error:
+            progress.turn.leave()
+            progress.failure = error
+            is_out_of_time = progress.deadline.remaining() <= 0  # a handler's own statement_timeout fires sooner
+            if type(error) is DeadlineExceeded and is_out_of_time and not progress.has_advanced:
+                progress.failure = DeadlineExceeded(_NO_PROGRESS)
+            raise
+        finally:
+            self._running.release()
+
+    def _run(self, items: Iterable[Any], apply: Callable[..., object], size: int | None) -> int:
+        progress = self._progress
+        if not callable(apply):
+            raise InvalidSetting(f"apply: of type {type(apply).__name__}. Fix: pass a function: tx.load(items, save)")
+        batch_size = BatchSize(size, begins_small=progress.has_failed_before)
+        self._check_only_read(_BEFORE_LOAD)
+        progress.turn.leave()  # each batch takes its own turn
+        progress.verify()
+        self._file = _short_hash(progress.content_id())
+        state = KeptState(apply, (progress.runtime, self._file))  # each test has its own runtime
+        source = ItemSource(items, progress.runtime.monotonic)
+        if source.format:
+            self._formats = _short_hash(self._formats + source.format)
+        self._loads += 1
+        self._items_before = self._items
+        self._digest.update(_NEXT_LOAD)
+        self._skip_committed(source, synchronous(apply), size, are_lines=are_lines_of_payload(items))
+        apply = synchronous(apply)
+        while self._apply_next(source, apply, batch_size, state):
+            pass
+        progress.place = None
+        progress.resume_turns()
+        return self._items - self._items_before
+
+    def _skip_committed(
+        self, source: ItemSource, apply: Callable[..., object], size: int | None, *, are_lines: bool
+    ) -> None:
+        """Skip the items that earlier attempts committed, and then check that they match the stored digest."""
+        start = self._progress.start
+        if self._loads > start.loops:
+            return
+        committed = _Digest.parse(start.digest)
+        is_other_file = committed.file != self._file
+        self._progress.is_replacement |= is_other_file
+        is_last = self._loads == start.loops
+        most = start.items if is_last else start.items + 1  # an extra item reveals that a finished load has grown
+        # With any other size, a load that reuses its items would advance by one item per retry instead of failing.
+        only_hashed = size == 1 and not is_other_file and not has_duplicate(self._staged_only)
+        while self._items < most and (batch := self._take(source, most - self._items, only_hashed=only_hashed)):
+            if is_other_file and not (are_lines or batch.lines or all(map(carries_data, batch.items))):
+                raise self._rejection(_WITHOUT_DATA)
+            self._forget_duplicates_now_caught(batch, apply)
+            self._count(batch)
+            self._progress.deadline.check()
+        found = self._digest_after(Batch())
+        if self._items > start.items or (is_last and (self._items, found.items) != (start.items, committed.items)):
+            raise self._progress.other_items(_OTHER_ITEMS.format(start.items))
+        if is_last and found.resolutions != committed.resolutions:  # fine if only the model now reads other columns
+            if is_other_file:
+                raise self._rejection(_READ_DIFFERENTLY)
+            if found.formats != committed.formats:
+                self._progress.place = None
+                raise InvalidSetting(_OTHER_FORMAT.format(start.items))
+
+    def _forget_duplicates_now_caught(self, skipped: Batch, apply: Callable[..., object]) -> None:
+        """Check whether the handler has been fixed to catch `AlreadyStaged`, and if so, clear the recorded duplicates.
+
+        ``apply`` may stage an event that is already in the outbox. If ``apply`` doesn't catch the error, the load skips
+        the event and records the item's index. From then on, the load fails if it writes anything besides outbox
+        events, because such writes might repeat earlier work. Clearing the record lifts that restriction for a fixed
+        handler.
+
+        This method calls ``apply`` again on each recorded item in ``skipped``, to see whether the error is now caught.
+        The call uses a transaction that is never committed.
+        """
+        if self._staged_only is None or not self._progress.has_failed_before:
+            return
+        indexes = {duplicate.item_index for duplicate in self._staged_only.duplicates}
+        for index, item in enumerate(skipped.items, start=self._items):
+            if index in indexes:
+                with self._progress.transaction() as trial:
+                    self._handlers_transaction._apply_batch(trial, apply, [item])  # noqa: SLF001 - private to hide it from handlers
+                self._staged_only = state_after_trial(self._staged_only, trial, index)
+
+    def _rejection(self, text: str) -> InvalidPayload:
+        self._progress.place = None
+        return InvalidPayload(text.format(self._progress.start.items))
+
+    def _count(self, batch: Batch) -> None:
+        self._digest.update(batch.encoded)
+        self._resolutions.update(batch.resolutions)
+        self._items += len(batch)
+
+    def _apply_next(self, source: ItemSource, apply: Callable[..., object], size: BatchSize, state: KeptState) -> bool:
+        """Commit the next batch, splitting or retrying it as needed. Return False if there are no more items."""
+        progress = self._progress
+        repeats = Repeats(progress.turn, progress.runtime, progress.log.fields)
+        while True:
+            batch = self._take(source, size.current, bounded=size.is_automatic)
+            if not batch:
+                return False
+            self._take_turn(repeats)
+            began = progress.runtime.monotonic() - batch.seconds
+            if progress.is_time_to_pause(self._slowest_seconds):
+                progress.pause()
+            progress.place = self._place(len(batch), line=batch.first_line)
+            try:
+                if self._commit_or_put_back(batch, source, apply, size, state, began=began):
+                    progress.turn.win()
+                    progress.turn.leave()
+                    return True
+            except (LostRace, TransactionConflict) as error:
+                repeats.wait_after(error, began)
+
+    def _take_turn(self, repeats: Repeats) -> None:
+        try:
+            repeats.take_turn()
+        except NoTurn:
+            if self._progress.has_advanced:
+                self._progress.pause()  # so that the load resumes without a backoff
+            raise
+
+    def _commit_or_put_back(
+        self,
+        batch: Batch,
+        source: ItemSource,
+        apply: Callable[..., object],
+        size: BatchSize,
+        state: KeptState,
+        *,
+        began: float,
+    ) -> bool:
+        """Try to commit a batch. Return True if it was committed, or False if it must be retried in smaller batches.
+
+        Before returning False, this method puts the items back into ``source`` and reduces ``size``.
+
+        If the commit fails because of a concurrent writer (`LostRace` or `TransactionConflict`), this method also puts
+        the items back and reduces ``size``. It then re-raises that exception, and leaves any retry to the caller.
+        """
+        progress = self._progress
+        put_back = source.preserve(batch)
+        call = Call(apply)
+        try:
+            self._commit(batch, call, size)
+        except Exception as error:
+            if isinstance(error, CommitFailed) and SAME_ITEM in str(error):
+                error.permanent = True  # type: ignore[misc]  # in smaller batches, one write would overwrite the other
+            if isinstance(error, EmptyKey) and len(batch.lines) == 1:  # the cell is empty, so a retry can't help
+                place = progress.place
+                progress.place = None
+                raise InvalidPayload(f"{place}: {error}") from error
+            is_conflict = isinstance(error, TransactionConflict) or _is_race(error, items=len(batch))
+            can_split = len(batch) > 1 and _may_be_split(error) and progress.failure is None
+            if not (is_conflict or can_split):
+                raise
+            progress.verify()
+            put_back()
+            size.shrink(len(batch))
+            if not is_conflict or isinstance(error, SimulatedConflict):
+                state.check_repeat(call, partial(self._try_again, source, apply, len(batch)), items=len(batch))
+            if is_conflict:
+                raise
+            progress.log.step(f"{progress.place}: split after {type(error).__qualname__}")
+            if isinstance(error, _MayLackItems) and size.current == 1:
+                self._split_pairs += 1
+                if self._split_pairs == _SLOW_SPLITS:
+                    progress.log.telemetry.log("warning", _KEEPS_SPLITTING, **progress.log.fields)
+            return False
+        finally:
+            self._slowest_seconds = max(self._slowest_seconds, progress.runtime.monotonic() - began)
+        return True
+
+    def _try_again(self, source: ItemSource, apply: Callable[..., object], count: int) -> Call:
+        """Apply the next items in a transaction that's never committed, and put them back."""
+        batch = source.take(count, bounded=False)
+        put_back = source.preserve(batch)
+        call = Call(apply)
+        try:
+            with self._progress.transaction() as trial:
+                self._handlers_transaction._apply_batch(trial, call, batch.items)  # noqa: SLF001 - private to hide it from handlers
+        except Exception as error:
+            if self._progress.failure is not None or not (
+                _may_be_split(error) or isinstance(error, TransactionConflict)
+            ):
+                raise
+        put_back()
+        return call
+
+    def _take(self, source: ItemSource, count: int, *, bounded: bool = True, only_hashed: bool = False) -> Batch:
+        self._progress.place = self._place(1)
+        batch = source.take(count, bounded=bounded, only_hashed=only_hashed)
+        self._check_only_read(_IN_ITERATOR)
+        return batch
+
+    def _commit(self, batch: Batch, call: Call, size: BatchSize) -> None:
+        progress = self._progress
+        began = progress.runtime.monotonic()
+        with progress.transaction() as transaction:
+            with errors_of_consistent_reads(transaction), watching_batch():
+                self._handlers_transaction._apply_batch(transaction, call, batch.items)  # noqa: SLF001 - private to hide it from handlers
+            if len(batch) > 1 and (call.is_cut_short or transaction._may_lack_items()):  # noqa: SLF001 - private to hide it from handlers
+                raise _MayLackItems
+            seconds = batch.seconds + progress.runtime.monotonic() - began
+            staged_only = state_after(self._staged_only, transaction, first_index=self._items, items=len(batch))
+            refused = progress.commit(transaction.end(), self._position_after(batch, staged_only))
+            if refused is not None:
+                raise error_of_refusal(transaction, refused)
+        self._staged_only = staged_only
+        if progress.duplicates is not None:
+            progress.duplicates.has_loaded_nothing = staged_only == NOTHING_WRITTEN
+        self._count(batch)
+        size.grow(len(batch), seconds=seconds, capacity=transaction._capacity(len(batch)))  # noqa: SLF001 - private to hide it from handlers
+
+    def _check_only_read(self, text: str) -> None:
+        if done := self._handlers_transaction._end_reads():  # noqa: SLF001 - private to hide it from handlers
+            raise InvalidSetting(text.format(done))
+
+    def _position_after(self, batch: Batch, staged_only: StagedOnly | None) -> Position:
+        digest = self._digest_after(batch)._replace(staged_only=staged_only)
+        return Position(self._loads, self._items + len(batch), str(digest))
+
+    def _digest_after(self, batch: Batch) -> _Digest:
+        items = self._digest.copy()
+        items.update(batch.encoded)
+        resolutions = self._resolutions.copy()
+        resolutions.update(batch.resolutions)
+        return _Digest(
+            items.hexdigest()[:_DIGEST_LENGTH], resolutions.hexdigest()[:_SHORT_LENGTH], self._file, self._formats
+        )
+
+    def _place(self, count: int, *, line: int | None = None) -> str:
+        """Describe the next ``count`` items of the current load for an error message, such as ``item 7 (line 9)``."""
+        first = self._items - self._items_before + 1
+        place = f"item {first}" if count == 1 else f"items {first} to {first + count - 1}"
+        if line is not None and count == 1:
+            place += f" (line {line})"
+        return place if self._loads == 1 else f"load {self._loads}, {place}"
+
+
+def _staged_only_at_start(progress: Progress) -> StagedOnly | None:
+    if not progress.start.loops or (progress.duplicates is not None and progress.duplicates.has_loaded_nothing):
+        return NOTHING_WRITTEN
+    return _Digest.parse(progress.start.digest).staged_only
+
+
+def _short_hash(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:_SHORT_LENGTH]
+
+
+def _is_race(error: Exception, *, items: int) -> bool:
+    """Whether an error shows that another writer won a race, so that the batch should be retried.
+
+    A failed condition counts as a race only in a batch of one item. A larger batch is split first, because one of its
+    items may be at fault.
+    """
+    return isinstance(error, LostRace) and (error.condition is None or items == 1)
+
+
+def _may_be_split(error: Exception) -> bool:
+    """Whether to split a batch that failed with ``error``, and retry it as smaller batches.
+
+    That's the case if a single item could have caused the error, and the batch certainly didn't commit.
+    """
+    may_have_committed = isinstance(error, CommitFailed) and error.permanent
+    return not (is_interruption(error) or may_have_committed)

@@ -1,0 +1,193 @@
+"""Tracks how far a handler's loads (``tx.load``) have got during one handler call.
+
+This module also ends the handler call when a load fails or pauses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, PermanentError, WorkerStopped
+from claim_check.handler.commit_checks import check_commit, outages_of
+from claim_check.handler.duplicate_events import DuplicateEvents, current_duplicates
+from claim_check.handler.races import is_interruption
+from claim_check.inbox.rows import PAUSED, Position
+from claim_check.spec.stored_formats import is_of_load
+
+if TYPE_CHECKING:
+    from claim_check.runtime import Deadline, Runtime
+    from claim_check.sharing.turns import Turn
+    from claim_check.telemetry.message_log import MessageLog
+
+PAUSE_SECONDS: Final = 2.0
+"""A load pauses when the time left is less than this plus twice the duration of its slowest batch."""
+
+SKIP_FIX: Final = "or complete the event as it is with claim-check inbox skip"
+
+START_OVER: Final = "follow docs/runbook.md#start-a-load-over, which says what to undo"
+"""Only a link, because the safe steps depend on staged events, on what the handler reads, and on other consumers."""
+
+START_FILE_OVER: Final = f"{START_OVER}, and whether to upload the file under another name"
+
+_REPLACEMENT_DIFFERS: Final = (
+    "the new file does not begin with the {:,} items that are already committed, so none of it was loaded. "
+    "Fix: supply a file that changes only later items, with claim-check dlq replace, or by another upload if "
+    'load_from has once_per="name". If an earlier replacement committed items, start from that file. Earlier rows '
+    f"that were rejected must stay rejected. To start over, {START_OVER}"
+)
+_BEGUN_AS_LOOP: Final = (
+    "this load was started with tx.resumable(), and its {:,} committed items cannot be verified, so the handler "
+    "wasn't called. Fix: deploy the previous handler with claim-check-sqs 0.21 until the load has finished, and "
+    f"redrive the message if it's dead-lettered; {SKIP_FIX}. To start over, {START_OVER}"
+)
+
+
+class Paused(ConsumeError):
+    """The handler was stopped after a commit. The next delivery of the message resumes the load."""
+
+    code = PAUSED
+    refunded = True
+
+
+@dataclass(kw_only=True, slots=True)
+class Progress:
+    """Tracks the resumable loads that a handler runs during one call, and holds the callbacks that commit them.
+
+    Attributes:
+        start: The position that was committed before this call.
+        resume_turns: Waits for the handler's own turn again, after a load whose batches took theirs.
+        verify: Verifies the payload, and re-raises the error of any read that failed.
+        content_id: Returns an ID for the payload's content, once it's verified.
+        transaction: Opens another transaction in the inbox's database.
+        advance: Commits writes together with a position. Returns the index of a rejected write, or None.
+        is_rerun: Whether an operator reopened the event after it was completed.
+        is_replacement: Whether ``start`` may have been committed from a file that has since been replaced.
+        has_failed_before: Whether the previous call failed. If so, a load starts with small batches, to commit as much
+            as it can before failing again.
+        committed: The position that is committed now.
+        finish_loads: Takes the handler's error, if any, checks the state of its loads, and returns the position that
+            they reached. The first ``tx.load`` call sets it.
+        place: A label for the items being processed, such as ``item 7``, for use in error reports.
+        failure: The error that ended a load. The call fails even if the handler catches it.
+        has_only_staged: Whether the committed items wrote nothing except outbox events with explicit IDs.
+        duplicates: Tracks this attempt's duplicate outbox events. The tracker is copied here from a context variable,
+            because a thread that the handler starts may not see that variable.
+    """
+
+    start: Position
+    deadline: Deadline
+    turn: Turn
+    resume_turns: Callable[[], None]
+    runtime: Runtime
+    log: MessageLog
+    verify: Callable[[], None]
+    content_id: Callable[[], str]
+    transaction: Callable[[], AbstractContextManager[Any]]
+    advance: Callable[[Any, Position], int | None]
+    is_rerun: bool
+    has_failed_before: bool
+    is_replacement: bool = False
+    committed: Position = field(init=False)
+    finish_loads: Callable[[Exception | None], Position] | None = field(default=None, init=False)
+    place: str | None = field(default=None, init=False)
+    failure: Exception | None = field(default=None, init=False)
+    has_only_staged: bool = field(default=False, init=False)
+    duplicates: DuplicateEvents | None = field(default_factory=current_duplicates.get, init=False)
+    _handlers_transaction: object = field(default=None, init=False)
+
+    def __post_init__(self) -> None:
+        self.committed = self.start
+
+    @property
+    def has_advanced(self) -> bool:
+        """Whether this call has committed any items."""
+        return self.committed != self.start
+
+    def call(self, handler: Callable[..., object], message: object, transaction: Any) -> None:
+        """Call a handler, and then run the final checks of any loads that it started.
+
+        If a load fails, this call fails too, even if the handler catches the error. The handler may raise a different
+        error in its place.
+
+        Raises:
+            InvalidSetting: The stored position can't be verified, or the handler returned after loading fewer items
+                than earlier attempts had committed.
+            InvalidPayload: It loaded fewer items, and the payload has been replaced since those attempts.
+        """
+        if self.start.loops and not is_of_load(self.start):
+            raise InvalidSetting(_BEGUN_AS_LOOP.format(self.start.items))
+        self._handlers_transaction = transaction
+        self.attach(transaction)
+        try:
+            handler(message, transaction)
+        except Exception as error:
+            self._finish(error)
+            if isinstance(error, PermanentError):  # the handler may have mistaken an outage for a bad row
+                outages_of(transaction).check()
+            raise
+        self._finish(None)
+        check_commit(transaction, has_loaded=self.committed.loops > 0 and not self.has_only_staged)
+
+    def attach(self, transaction: Any) -> None:
+        """Make ``transaction`` the one that the handler is currently writing to."""
+        transaction._progress = self  # noqa: SLF001 - private to hide it from handlers
+        if self.duplicates is not None:
+            self.duplicates.transaction = transaction
+
+    def _finish(self, error: Exception | None) -> None:
+        reached = Position() if self.finish_loads is None else self.finish_loads(error)
+        if self.failure is not None and (error is None or is_interruption(self.failure)):
+            raise self.failure
+        if error is None and (reached.loops < self.start.loops or reached.items < self.start.items):
+            raise self.other_items(
+                f"an earlier attempt committed {self.start.items:,} items of a load, but the handler returned after "
+                f"{reached.items:,}. Fix: load the same items in each attempt, {SKIP_FIX}"
+            )
+
+    def other_items(self, text: str) -> Exception:
+        """Build the error to raise when a load's items differ from those that an earlier attempt committed.
+
+        If the message's payload has been replaced since that attempt, the error is permanent. Otherwise, a change to
+        the handler or the library may have caused the difference. The message is then retried, because redeploying the
+        previous version can fix the problem.
+        """
+        self.place = None
+        if self.is_replacement:
+            return InvalidPayload(_REPLACEMENT_DIFFERS.format(self.start.items))
+        return InvalidSetting(text)
+
+    def commit(self, writes: object, position: Position) -> int | None:
+        """Commit writes, and save ``position`` (how far the load has got) to the inbox row in the same transaction.
+
+        Return the index of a rejected write, or None on success.
+        """
+        check_commit(self._handlers_transaction, has_loaded=True)
+        self.verify()
+        refused = self.advance(writes, position)
+        if refused is None:
+            self.committed = position
+        return refused
+
+    def is_time_to_pause(self, slowest_seconds: float) -> bool:
+        """Whether the worker is stopping, or another batch might not finish before the deadline."""
+        return self.deadline.stopping or self.deadline.remaining() < PAUSE_SECONDS + 2 * slowest_seconds
+
+    def pause(self) -> None:
+        """Stop the handler between batches, so that the next delivery of the message can resume the load.
+
+        A pause doesn't use up an attempt. So a handler call may pause only after it has committed some items, or else
+        the load could pause forever without progress. If none of the errors below applies, the load continues.
+
+        Raises:
+            Paused: This handler call has committed some items.
+            WorkerStopped: This call has committed nothing, and the worker is stopping.
+            DeadlineExceeded: This call has committed nothing, and the deadline has passed.
+        """
+        if self.has_advanced:
+            raise Paused(f"resumes after item {self.committed.items}")
+        if self.deadline.stopping:
+            raise WorkerStopped
+        self.deadline.check()

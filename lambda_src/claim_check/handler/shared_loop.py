@@ -1,0 +1,286 @@
+"""The process's one event loop, which outlives its messages, so that clients and locks at module level keep working.
+
+The loop has a thread of its own for I/O and timers. But each step of a handler's task, from one ``await`` to the next,
+runs on the thread that called the handler, while the loop waits. So signals, SQLite, and thread-local state work as in
+a synchronous handler, and asyncio still runs one callback at a time, in its usual order.
+
+A step that blocks stalls the other messages, and would deadlock if it waited for one of them. So the loop goes on while
+the step is in a `blocking_call`, which touches nothing of asyncio's. As a last resort, the loop also goes on after any
+other code has blocked it for `BLOCKED_SECONDS`. The rest of that step then races with the loop, and its next wait could
+miss a wake-up, so its call fails instead of waiting.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
+from concurrent.futures import Executor, ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from contextvars import Context, ContextVar, copy_context
+from functools import partial
+from queue import SimpleQueue
+from types import TracebackType
+from typing import Any, Final, NamedTuple
+
+from claim_check.consume.timeouts import stack_of
+from claim_check.runtime import PerProcess
+from claim_check.sharing.blocking_calls import this_thread
+
+if sys.platform == "win32":
+    from asyncio import ProactorEventLoop as _PlatformLoop
+else:
+    from asyncio import SelectorEventLoop as _PlatformLoop
+
+THREAD_NAME: Final = "claim-check-event-loop"
+
+CLOSING: Final = "closing an async generator"
+"""The name of the tasks that do so."""
+
+BLOCKED_SECONDS: Final = 10
+
+_CHECK_SECONDS: Final = 0.05
+"""A step keeps the loop for at least this long, so that it can make a quick call while it holds a threading lock."""
+
+
+class _Step(NamedTuple):
+    task: asyncio.Task[Any]
+    run: Callable[[], object]
+
+
+_owner: Final[ContextVar[Borrower | None]] = ContextVar("the call that a task belongs to", default=None)
+
+
+class _Loop(_PlatformLoop):
+    def __init__(self) -> None:
+        self.borrowers: list[Borrower] = []
+        super().__init__()
+        threading.Thread(target=Context().run, args=[self._serve], name=THREAD_NAME, daemon=True).start()
+
+    def _serve(self) -> None:
+        while True:
+            with suppress(SystemExit, KeyboardInterrupt):
+                self.run_forever()
+
+    @property
+    def is_shared(self) -> bool:
+        return len({borrower.thread for borrower in self.borrowers.copy()}) > 1
+
+    def call_soon(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]  # it only passes the arguments on
+        _wait_for_loop()
+        task = getattr(callback, "__self__", None)
+        owner = None if context is None else context.get(_owner)
+        if context is None or owner is None or owner not in self.borrowers or not isinstance(task, asyncio.Task):
+            return super().call_soon(callback, *args, context=context)
+        owner.on_step(task)
+        return super().call_soon(owner.dispatch, _Step(task, partial(context.run, callback, *args)))
+
+    def call_at(self, *args: Any, **options: Any) -> asyncio.TimerHandle:  # type: ignore[override]  # it only passes the arguments on
+        _wait_for_loop()
+        return super().call_at(*args, **options)
+
+    def run_in_executor(self, executor: Executor | None, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]  # it only passes the arguments on
+        """Give each call its own default executor, so that its threads can't starve another's, or outlive it."""
+        if executor is None and (owner := _owner.get()) is not None and owner in self.borrowers:
+            executor = owner.executor = owner.executor or ThreadPoolExecutor(thread_name_prefix="asyncio")
+        return super().run_in_executor(executor, func, *args)
+
+    def set_default_executor(self, executor: Executor) -> None:
+        if (owner := _owner.get()) is not None:
+            owner.executor = executor
+
+    def set_debug(self, enabled: bool) -> None:  # noqa: ARG002, FBT001 - asyncio's signature
+        """Stay out of debug mode, which rejects calls from the borrowers' threads."""
+        super().set_debug(False)
+
+    def close_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
+        self.call_soon_threadsafe(partial(self.create_task, generator.aclose(), name=CLOSING))
+
+
+def _wait_for_loop() -> None:
+    """Keep a step that has lost the loop from corrupting its queues."""
+    if borrower := this_thread.get().borrower:
+        borrower.take_back()
+
+
+def _lacked_loop(task: asyncio.Task[Any]) -> bool:
+    """Whether a task has ended as it does if ``asyncio.timeout``, for example, finds no current task."""
+    return not task.cancelled() and type(task.exception()) is RuntimeError
+
+
+_loops: Final = PerProcess(list[_Loop])
+_starting: Final = PerProcess(threading.Lock)
+
+
+class Borrower:
+    """Runs the tasks of one call of an async function on the calling thread.
+
+    Attributes:
+        on_step: Called with a task whenever one of its steps is scheduled. The first time, that's by its creator.
+        is_own: Whether a task does the application's work. Such a task never runs during another one's step.
+        executor: The call's default executor, if it has needed one.
+        blocked_at: Where a step blocked until it lost the loop, if its task then went on to wait for something.
+    """
+
+    def __init__(
+        self, on_step: Callable[[asyncio.Task[Any]], None], is_own: Callable[[asyncio.Task[Any]], bool]
+    ) -> None:
+        with _starting.get():
+            if not _loops.get():
+                _loops.get().append(_Loop())
+        self.loop = _loops.get()[0]
+        self.thread = threading.get_ident()
+        self.on_step = on_step
+        self.is_own = is_own
+        self.executor: Executor | None = None
+        self.blocked_at: TracebackType | None = None
+        self._steps = SimpleQueue[_Step | None]()
+        self._postponed: list[_Step] = []
+        self._step: _Step | None = None
+        self._has_loop = threading.Event()
+        self._has_asked = False
+        self._is_wanted = False
+        self._blocking_calls = 0
+        self._lost_at: TracebackType | None = None
+        self._given_back = threading.Semaphore(0)
+        self._interrupted_task: asyncio.Task[Any] | None = None
+        self._lock = threading.RLock()
+        self.loop.borrowers.append(self)  # not on the loop's thread, which may be waiting for a blocked step
+
+    def complete(self, coroutine: Coroutine[Any, Any, Any], *, is_last: bool = False) -> Any:
+        """Run a coroutine in a copy of the current context. Afterward, if ``is_last``, other tasks go on without us."""
+        context = copy_context()
+        context.run(_owner.set, self)
+        finished: list[asyncio.Task[Any]] = []
+
+        def start() -> None:
+            self.loop.create_task(coroutine, context=context).add_done_callback(finish)
+
+        def finish(task: asyncio.Task[Any]) -> None:
+            if is_last:
+                self.loop.borrowers.remove(self)
+            finished.append(task)
+            self._steps.put(None)
+
+        with self._as_running_loop():
+            self.loop.call_soon_threadsafe(start)
+            while (step := self._steps.get()) or not finished:
+                if step:
+                    self._run(step)
+        return finished[0].result()
+
+    @contextmanager
+    def _as_running_loop(self) -> Iterator[None]:
+        """Suspend any task that this thread is running, such as an async handler that called ``tx.load``."""
+        with ExitStack() as undo:
+            state = this_thread.get()
+            outer_loop = asyncio._get_running_loop()  # noqa: SLF001 - asyncio exports these for other loops
+            if outer := state.borrower:
+                outer.take_back()
+                outer.give_back()
+                undo.callback(outer.take_back)
+                undo.callback(setattr, state, "borrower", outer)
+                state.borrower = None
+            elif outer_loop and (task := asyncio.current_task()):
+                asyncio._leave_task(outer_loop, task)  # noqa: SLF001 - likewise
+                undo.callback(asyncio._enter_task, outer_loop, task)  # noqa: SLF001 - likewise
+            undo.callback(asyncio._set_running_loop, outer_loop)  # noqa: SLF001 - likewise
+            asyncio._set_running_loop(self.loop)  # noqa: SLF001 - likewise
+            undo.callback(sys.set_asyncgen_hooks, *sys.get_asyncgen_hooks())
+            sys.set_asyncgen_hooks(None, self.loop.close_generator)
+            yield
+
+    def _run(self, step: _Step) -> None:
+        state = this_thread.get()
+        try:
+            state.borrower = self
+            step.run()
+        except RuntimeError:  # before Python 3.14, a task objects if it's no longer the current one
+            if self._lost_at is None:
+                raise
+        finally:
+            with self._lock:
+                self._interrupted_task = None
+            self.take_back()
+            if self._lost_at and (not step.task.done() or _lacked_loop(step.task)):
+                self.blocked_at = self.blocked_at or self._lost_at
+            self._lost_at = None
+            while self._postponed:
+                self.loop.call_soon(self.dispatch, self._postponed.pop(0))
+            state.borrower = None
+            self._step = None
+            self.give_back()
+
+    def dispatch(self, step: _Step) -> None:
+        """On the loop's thread, have the borrower's thread run a step."""
+        if self not in self.loop.borrowers or (self._step and not self.is_own(step.task)):
+            step.run()  # other messages may depend on a library's task, such as a connection's reader
+        elif self._step:
+            self._postponed.append(step)
+        else:
+            self._step = step
+            self._lend(step)
+
+    def _lend(self, step: _Step | None = None) -> None:
+        self._is_wanted = False
+        self._has_loop.set()
+        if step:
+            self._steps.put(step)
+        checks = 0  # unlike the time, these don't add up while Lambda has frozen the process
+        while not self._given_back.acquire(timeout=_CHECK_SECONDS):
+            if self.loop.is_shared:
+                checks += 1
+                with self._lock:
+                    self._is_wanted = True
+                    if self._blocking_calls:
+                        self.give_back()
+                    elif checks * _CHECK_SECONDS >= BLOCKED_SECONDS and self._is_inside_task():
+                        self._lost_at = stack_of(self.thread)
+                        self.give_back()
+
+    def _is_inside_task(self) -> bool:
+        """A thread that's about to enter its task must keep the loop, or asyncio would drop a step."""
+        step = self._step
+        return step is not None and not self._interrupted_task and getattr(step.task.get_coro(), "cr_running", True)
+
+    @contextmanager
+    def sharing_loop(self) -> Iterator[None]:
+        """Let the loop go on during this block, if other messages have been waiting for it."""
+        try:
+            self._blocking_calls += 1
+            if self._is_wanted:
+                self.give_back()
+            yield
+        finally:
+            with self._lock:
+                self._blocking_calls -= 1
+            if not self._blocking_calls:
+                self.take_back()
+
+    def give_back(self) -> None:
+        """Let the loop go on, even in the middle of a step."""
+        with self._lock:
+            if not self._has_loop.is_set():
+                return
+            if task := asyncio.current_task(self.loop):
+                with suppress(RuntimeError):  # the step has just ended
+                    asyncio._leave_task(self.loop, task)  # noqa: SLF001 - asyncio exports it for other loops
+                    self._interrupted_task = task
+            self._has_asked = False
+            self._has_loop.clear()
+            self._given_back.release()
+
+    def take_back(self) -> None:
+        """In a step that has lost the loop, wait for it."""
+        with self._lock:
+            if self._has_loop.is_set():
+                return
+        if not self._has_asked:  # a signal's handler may have interrupted the wait
+            self._has_asked = True
+            self.loop.call_soon_threadsafe(self._lend)
+        self._has_loop.wait()
+        with self._lock:
+            task, self._interrupted_task = self._interrupted_task, None
+            if task:
+                asyncio._enter_task(self.loop, task)  # noqa: SLF001 - asyncio exports it for other loops

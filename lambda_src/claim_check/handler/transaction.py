@@ -1,0 +1,236 @@
+"""The base class of the DynamoDB and PostgreSQL transactions that handlers receive."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final, Self, TypeVar
+
+from claim_check.errors import AlreadyStaged, InvalidSetting, PermanentError
+from claim_check.handler.commit_checks import outages_of
+from claim_check.handler.duplicate_events import DuplicateEvents, current_duplicates
+from claim_check.handler.frameworks.decorators import check_write
+
+if TYPE_CHECKING:
+    from claim_check.handler.loads.loads import Loads
+    from claim_check.handler.progress import Progress
+
+_Item = TypeVar("_Item")
+
+_NO_INBOX_ROW: Final = (
+    "a load needs an event's inbox row, which this transaction does not have. Fix: call it from a pipeline or "
+    "worker handler; to load files from a bucket, use pipeline.load_from() instead of S3Ingest"
+)
+_NESTED: Final = "tx.load() was called inside another load's apply function. Fix: call it in the handler itself"
+_OUTER_TRANSACTION: Final = (
+    "the handler's transaction was used while tx.load() was applying a batch. Fix: use only the tx that "
+    "apply(batch, tx) receives, and create cursors and sessions from it"
+)
+
+
+class BaseTransaction(ABC):
+    """The base class of each store's transaction. Its private members are used by ``tx.load``."""
+
+    _progress: Progress | None = None
+    """The load progress of the current handler call, or None outside a consumer."""
+
+    _loads: Loads | None = None
+    """Runs the handler's ``tx.load`` calls. It's None until the first one."""
+
+    _batch_items = 0
+    """The number of items in the load batch that this transaction is for, or 0 if it isn't for a batch."""
+
+    _is_suspended = False
+    """Whether a load is applying a batch in another transaction."""
+
+    _has_done_work = False
+    """Whether the outbox has raised `AlreadyStaged` in this transaction."""
+
+    _uncaught_duplicates: frozenset[str] = frozenset()
+    """The types of the duplicate events that ``stage`` skipped instead of raising `AlreadyStaged`."""
+
+    _has_event_without_id = False
+    """Whether an event was staged with a generated ID, so that a repeat wouldn't be recognized as a duplicate."""
+
+    _is_standalone = False
+    """Whether this transaction comes from ``outbox.transaction()``, rather than being passed to a handler."""
+
+    def load(
+        self, items: Iterable[_Item], apply: Callable[[list[_Item], Self], object], size: int | None = None
+    ) -> int:
+        """Write any number of items in batches, committing each item exactly once.
+
+        ::
+
+            def save(orders: list[Order], tx: Transaction) -> None:
+                for order in orders:  # with PostgreSQL, write through tx.connection
+                    tx.put(ORDERS, {"pk": f"{message.tenant_id}#{order.id}", "amount": order.amount})
+
+
+            count = tx.load(message.rows(Order), save)
+
+        Each call to ``apply`` gets its own transaction, which is committed together with the load's position when
+        ``apply`` returns. After an interruption, your handler runs again and the load resumes after the last committed
+        item. A batch that fails, is too large, or writes the same key twice is split and retried, so ``apply`` may see
+        an item more than once. So is a batch whose loop ends early, or in which a caught error may have undone several
+        items. ``apply`` must therefore not remember what it has written.
+
+        Several loads in one handler share a position, so run them one after another, never nested or in parallel.
+
+        Before a load resumes, it checks the items against a digest of the committed ones. With ``rows()``, the digest
+        covers the file's cells, so you can change the model during a load as long as it accepts the same rows. You can
+        also change the `FileFormat`, as long as the committed rows keep their values and column names.
+
+        With PostgreSQL, a query before the load or in the iterator holds a second connection while the load runs. Fetch
+        its results in full, because a server-side cursor or ``stream()`` can't stay open.
+
+        Args:
+            items: Strings, numbers, bytes, dates, UUIDs, enums, dataclasses, or pydantic models, or lists, tuples,
+                sets, and dicts of these. Every attempt must produce the same items in the same order.
+            apply: Your function ``apply(batch, tx)``, which writes a list of items to the transaction it's given.
+            size: The maximum number of items in a batch. By default, batches start with one item and grow until they
+                fill a transaction or take about a second. It's safe to change this while loads are unfinished.
+
+        Returns:
+            The total number of items committed, including those from earlier attempts.
+
+        Raises:
+            InvalidSetting: The handler wrote or locked something before the load, or the items differ from an earlier
+                attempt's, or ``apply`` keeps a running total in a variable.
+            CommitFailed: ``apply`` writes less when it's called again with the same batch.
+            Exception: Whatever ``apply`` raises for a batch of one item. The attempt fails even if you catch it,
+                although you can raise an error of your own instead.
+        """
+        from claim_check.handler.loads.loads import Loads  # shortens the cold start of other handlers
+
+        if self._progress is None:
+            raise InvalidSetting(_NO_INBOX_ROW)
+        if self._batch_items:
+            raise InvalidSetting(_NESTED)
+        if self._loads is None:
+            self._loads = Loads(self._progress, self)
+        check_write(self, self._loads.items, commits_itself=True)
+        return self._loads.run(items, apply, size)
+
+    @abstractmethod
+    def end(self) -> object:
+        """Close the transaction to further writes, and return the writes to commit. Only the library calls this."""
+
+    def _apply_batch(self, batch: Self, apply: Callable[[list[_Item], Self], object], items: list[_Item]) -> None:
+        """Call ``apply`` with the transaction ``batch``, and raise if that transaction isn't safe to commit."""
+        progress = self._progress
+        assert progress is not None  # noqa: S101 - `load` has checked it
+        progress.attach(batch)
+        batch._batch_items = len(items)
+        self._is_suspended = True
+        try:
+            apply(items, batch)
+        except PermanentError:  # `apply` may have mistaken an outage for a bad row
+            outages_of(batch).check()
+            raise
+        finally:
+            self._is_suspended = False
+            progress.attach(self)
+            batch.end()
+        if batch._has_done_work and batch._batch_items > 1:  # `apply` caught AlreadyStaged, and may have skipped items
+            raise AlreadyStaged
+        outages_of(batch).check()
+        batch._check_flushed()
+        self._check_flushed()
+        if progress.failure is not None:  # it was raised in another thread, or `apply` caught it
+            raise progress.failure
+
+    def _check_not_suspended(self) -> None:
+        if self._is_suspended and self._progress is not None:
+            self._progress.failure = InvalidSetting(_OUTER_TRANSACTION)  # fails the attempt even if `apply` catches it
+            raise self._progress.failure
+
+    @abstractmethod
+    def _end_reads(self) -> str | None:
+        """Release any database resources that the handler's reads hold, so that a load can start.
+
+        A load can't start if the handler has already done certain things in this transaction, such as writing. In that
+        case, return a phrase such as ``written``, which completes the error "the handler has ... before tx.load()".
+        Otherwise, return None.
+        """
+
+    @abstractmethod
+    def _has_writes(self) -> bool:
+        """Whether a commit would change anything."""
+
+    @abstractmethod
+    def _writes_outside_outbox(self) -> bool:
+        """Whether a commit would change anything other than the outbox's tables."""
+
+    def _writes_more_than_events(self) -> bool:
+        """Whether a commit would write anything other than outbox events with explicit IDs.
+
+        The outbox recognizes such events as duplicates, so they are the only writes that are safe to repeat.
+        """
+        return self._has_event_without_id or self._writes_outside_outbox()
+
+    def _check_flushed(self) -> None:  # noqa: B027 - only the PostgreSQL transaction overrides it
+        """Raise if a library, such as an ORM, is holding writes that it hasn't flushed to this transaction."""
+
+    def _may_lack_items(self) -> bool:
+        """Whether ``apply`` has caught an error from the database that may have affected several items."""
+        return False
+
+    @abstractmethod
+    def _count_writes(self) -> int:
+        """Return the number of rows that a load's ``apply`` has tried to write."""
+
+    def _count_reads(self) -> int:
+        """Return the number of rows that a load's ``apply`` has read."""
+        return 0
+
+    def _capacity(self, items: int) -> int | None:  # noqa: ARG002 - by default, there is no limit
+        """Estimate how many items of a resumable load would fit in one transaction. None means no limit.
+
+        ``items`` is the number of items that were applied in this transaction. The estimate extrapolates from the
+        writes that those items needed.
+        """
+        return None
+
+
+def repeats_completed_work(transaction: object) -> bool:
+    """Whether this transaction's handler is repeating committed work, because an operator has rerun its event."""
+    progress = transaction._progress if isinstance(transaction, BaseTransaction) else None  # noqa: SLF001 - same module
+    return progress is not None and progress.is_rerun
+
+
+def duplicates_of(transaction: object) -> DuplicateEvents | None:
+    """Return the attempt's `DuplicateEvents` if this is a handler's transaction, and otherwise None."""
+    if not isinstance(transaction, BaseTransaction) or transaction._is_standalone:  # noqa: SLF001 - same module
+        return None
+    progress = transaction._progress  # noqa: SLF001 - same module
+    return current_duplicates.get() if progress is None else progress.duplicates
+
+
+def note_standalone(transaction: object) -> None:
+    """Mark a transaction as one that commits independently, even if it was opened inside a handler."""
+    if isinstance(transaction, BaseTransaction):
+        transaction._is_standalone = True  # noqa: SLF001 - same module
+
+
+def note_uncaught_duplicate(transaction: object, event_type: str) -> None:
+    """Record that ``stage`` skipped a duplicate event without raising `AlreadyStaged` in the handler."""
+    if isinstance(transaction, BaseTransaction):
+        transaction._uncaught_duplicates |= {event_type}  # noqa: SLF001 - same module
+
+
+def note_event_without_id(transaction: object) -> None:
+    """Record that an event was staged without an ID, so ``stage`` had to generate one."""
+    if isinstance(transaction, BaseTransaction):
+        transaction._has_event_without_id = True  # noqa: SLF001 - same module
+
+
+def note_done_work(transaction: object) -> None:
+    """Set a flag on a transaction to show that ``outbox.stage`` raised `AlreadyStaged` or `Conflict`.
+
+    ``tx.load`` checks the flag after it passes a batch of items to the application's ``apply`` function. If ``apply``
+    caught the error, it may have returned early and missed the rest of the batch. So ``tx.load`` splits a flagged batch
+    and tries again. A flagged batch of one item is committed, because no other item can have been missed.
+    """
+    if isinstance(transaction, BaseTransaction):
+        transaction._has_done_work = True  # noqa: SLF001 - same module

@@ -1,0 +1,328 @@
+"""The inbox row, and functions that interpret its fields.
+
+See docs/internals/protocol.md#the-inbox-row.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from claim_check.errors import WAITING, ErrorCode, UnsupportedVersion
+from claim_check.spec import tables
+from claim_check.spec.tables import INBOX_STATES, InboxState, unknown_state
+
+UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
+"""States in which the consumer still has work to do."""
+
+RERUN: Final = "Rerun"
+"""Code of a row that an operator has reopened. With the state ``FAILED``, its message hasn't been received yet."""
+
+REOPENED: Final = "reopened by an operator; its message was not received yet"
+REOPENED_AFTER_SKIP: Final = f"skipped, and then {REOPENED}"
+"""The ``last_message`` of a reopened row, so that repeating the command still shows that the event was skipped."""
+
+SKIPPED: Final = "Skipped"
+"""Code of a row that an operator has completed without running the handler."""
+
+ERASED: Final = "Erased"
+"""Code of a completed row that holds none of its event's data."""
+
+DELETED: Final = "Deleted"
+"""Code of a dead-lettered row whose message an operator has deleted."""
+
+WITHDRAWN: Final = "Withdrawn"
+"""Code of a rejection record whose message has since passed the consumer's checks. Such a row isn't an event."""
+
+WAITED_TOO_OFTEN: Final = (
+    "the handler was still waiting when the message reached its maximum receive count. Fix: check what it's waiting "
+    "for, and then redrive it; to wait longer, pass more seconds to RetryLater"
+)
+
+PAUSED: Final = "Paused"
+"""Code of a row whose load stopped after a commit. The next delivery resumes the load."""
+
+REPLACING: Final = "replacing-"
+"""Prefix of a row's ``owner`` after its payload is replaced, until the new message is received. See `replaced_key`."""
+
+NEVER: Final = 32_503_680_000
+"""The ``ttl`` of a row that never expires: the year 3000. Later transitions keep it."""
+
+FILE_ID_PREFIX: Final = "file-"
+"""Prefix of a dropped file's event ID."""
+
+POSITION_MARK: Final = "@"
+DIGEST_MARK: Final = "~"
+"""The fingerprint of a partly loaded event ends with ``~digest@loops/items``, or with just ``@loops/items``.
+
+See docs/internals/decisions.md#the-position-of-a-load-is-part-of-the-fingerprint.
+"""
+
+
+class Position(NamedTuple):
+    """The committed progress of a handler's resumable loads. One handler can run several loads in turn.
+
+    Attributes:
+        loops: The number of loads that have begun. Each load is one loop over a sequence of items.
+        items: The number of committed items, across all those loads.
+        digest: Identifies the committed items. See `claim_check.spec.stored_formats.is_of_load`.
+    """
+
+    loops: int = 0
+    items: int = 0
+    digest: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InboxRow:
+    """The inbox's record of one event. Times are in seconds since the epoch.
+
+    Two other kinds of row share the table:
+
+    - A *rejection* records a rejected message, such as a malformed one, under its SQS message ID (see `is_rejection`).
+      If the message stays in a FIFO queue and holds up its message group, the row is a *blocking rejection*.
+    - A *marker* records that a payload was replaced, or redirects one event ID to another (see `is_replaced_record`). A
+      marker that redirects is called a *link*, and its ``message_id`` is the ID of the target event.
+
+    Six fields have more than one meaning, which keeps the stored format the same across releases.
+
+    ``fingerprint``
+        - Normally, `Envelope.fingerprint`, which tells a duplicate from a conflict.
+        - After a load has committed a batch, that value followed by the load's position. Read the two parts through
+          `event_fingerprint` and `position`.
+        - In a blocking rejection, the hash of the idempotency key, if the message could be decoded. In any other
+          rejection, an empty string.
+        - In a marker for a replaced payload, that payload's fingerprint.
+        - In a link, the placeholder value `REPLACING`.
+
+    ``owner``
+        - Normally, a random token that identifies the attempt that took the lease. A new token is stored when
+          dead-lettering starts, and by `Inbox.rerun`, `Inbox.skip`, and `Inbox.erase`.
+        - After a load has committed a batch, the token followed by the load's position. For example, ``<token>/1/500``
+          means that the handler's first load has committed 500 items.
+        - While the row waits for a replacement message, the constant `REPLACING` followed by a token.
+        - In a marker, the constant `REPLACING` with no token.
+        - In a blocking rejection, the string ``rejected``.
+
+    ``attempts_spent``
+        - In a dead-lettered row, the number of attempts that were made. ``attempts`` is then reset for a redrive.
+        - During a load, the message's receive count at the last commit, so that earlier receives don't lengthen the
+          backoff.
+
+    ``last_code``
+        - Normally, the error code of the last failure, with its text in ``last_message``. A commit clears both.
+        - A status that isn't an error: `PAUSED`, `RERUN`, `SKIPPED`, `ERASED`, `DELETED`, or `WITHDRAWN`. A handler's
+          error can have the same name, so check ``state`` as well.
+        - In a marker, always `ERASED`, because a marker contains no event data.
+
+    ``message``
+        - In a row that the handler completed, a shortened form of the message. It omits values that the row already
+          has, such as the tenant ID. A rerun rebuilds the full message. See `kept_messages`.
+        - In a row that blocks its FIFO group, or was dead-lettered or skipped, a compressed copy of the whole message,
+          or a note that the message was too large. See `message_copies`.
+
+    ``first_seen_at``
+        - Normally, when the event first passed the gate.
+        - With ``retry_for`` or a webhook's retry schedule, when the current series of failures began.
+        - In a blocking rejection, when the message was sent.
+    """
+
+    key: str
+    state: InboxState
+    consumer: str
+    sqs_message_id: str
+    fingerprint: str = ""
+    owner: str = ""
+    lease_until: float = 0.0
+    attempts: int = 0
+    attempts_spent: int = 0
+    redriven: int = 0
+    last_code: str | None = None
+    last_message: str | None = None
+    tenant_id: str | None = None
+    event_type: str | None = None
+    message_id: str | None = None
+    correlation_id: str | None = None
+    payload_bucket: str | None = None
+    payload_key: str | None = None
+    payload_version: str | None = None
+    payload_bytes: int | None = None
+    message: str | None = None
+    group_id: str | None = None
+    first_seen_at: float = 0.0
+    updated_at: float = 0.0
+    ttl: int = 0
+
+    @property
+    def event_fingerprint(self) -> str:
+        """The event's `Envelope.fingerprint`.
+
+        A resumable load appends its progress to the row's ``fingerprint`` field. This property strips that suffix.
+        """
+        return self.fingerprint.partition(POSITION_MARK)[0].partition(DIGEST_MARK)[0]
+
+    @property
+    def position(self) -> Position:
+        """The committed progress of the event's resumable load.
+
+        The progress is cleared when the handler completes the event, but kept when an operator skips the event.
+        """
+        before, _, position = self.fingerprint.partition(POSITION_MARK)
+        if not position:
+            return Position()
+        loops, _, items = position.partition("/")
+        return Position(int(loops), int(items), before.partition(DIGEST_MARK)[2])
+
+    def fingerprint_at(self, position: Position) -> str:
+        """Return the event's fingerprint with a resumable load's ``position`` appended.
+
+        A load saves its progress by storing this value in the row's ``fingerprint`` field.
+        """
+        digest = f"{DIGEST_MARK}{position.digest}" if position.digest else ""
+        return f"{self.event_fingerprint}{digest}{POSITION_MARK}{position.loops}/{position.items}"
+
+
+def unknown_state_of(row: InboxRow) -> UnsupportedVersion | None:
+    """Return the error to report if this version doesn't know the row's state or format."""
+    return None if row.state in INBOX_STATES else unknown_state("inbox", row.state)
+
+
+def can_be_rerun(row: InboxRow) -> bool:
+    """Whether a row is completed, or was reopened for a rerun whose message hasn't arrived yet."""
+    return row.state == "COMPLETED" or (row.state == "FAILED" and row.last_code == RERUN)
+
+
+def is_dead_letter(row: InboxRow) -> bool:
+    """Whether the consumer has given up on an event, and no operator has deleted or replaced its message since."""
+    is_handled = is_deleted(row) or awaits_replacement(row)
+    return row.state in {"DEAD_LETTERING", "DEAD_LETTERED"} and not is_handled and not is_rejection(row)
+
+
+def is_deleted(row: InboxRow) -> bool:
+    """Whether an operator has deleted the dead-lettered message of a row."""
+    return row.state == "DEAD_LETTERED" and row.last_code == DELETED
+
+
+def was_skipped(row: InboxRow) -> bool:
+    """Whether an operator skipped a row's event, so that the handler never completed it.
+
+    The row must be completed, or reopened for a rerun. See `can_be_rerun`.
+    """
+    return row.last_code == SKIPPED or (row.last_code == RERUN and row.last_message == REOPENED_AFTER_SKIP)
+
+
+def is_erased(row: InboxRow) -> bool:
+    """Whether an operator has erased a row's data.
+
+    Checking ``last_code`` isn't enough, because a handler's error code could also equal `ERASED`. So the row must also
+    be ``COMPLETED``.
+    """
+    return row.state == "COMPLETED" and row.last_code == ERASED
+
+
+def is_rejection(row: InboxRow) -> bool:
+    """Whether a row is keyed by the SQS message ID of a rejected message, rather than by an event."""
+    return row.key in tables.dead_letter_keys(row.sqs_message_id)
+
+
+def is_withdrawn(row: InboxRow) -> bool:
+    """Whether a row is for a message that the consumer rejected at first, but has since decided to try again."""
+    return row.state == "COMPLETED" and row.last_code == WITHDRAWN
+
+
+def event_key(row: InboxRow) -> str:
+    """Return the inbox key of the event that a row is about.
+
+    This is normally the row's own key. For the row of a rejected message, the event's key is derived from
+    ``fingerprint``.
+    """
+    if is_rejection(row) and row.tenant_id and row.fingerprint:
+        return tables.inbox_key_of_hash(consumer=row.consumer, tenant_id=row.tenant_id, id_hash=row.fingerprint)
+    return row.key
+
+
+def is_paused(row: InboxRow) -> bool:
+    """Whether a load is waiting for the next delivery of its message. The state is ``FAILED``, but nothing failed."""
+    return row.state == "FAILED" and row.last_code == PAUSED
+
+
+def is_waiting(row: InboxRow) -> bool:
+    """Whether the handler has asked to wait. As with a paused load, the state is ``FAILED``, but nothing failed."""
+    return row.state == "FAILED" and row.last_code == WAITING
+
+
+def awaits_replacement(row: InboxRow) -> bool:
+    """Whether an event's payload was replaced, but the message with the new payload hasn't arrived.
+
+    ``dlq replace`` updates the inbox row first, and sends the new message afterward. If the send failed, the row stays
+    in this state even though no message is on its way.
+    """
+    return row.state == "DEAD_LETTERED" and row.owner.startswith(REPLACING)
+
+
+def is_replaced_record(row: InboxRow) -> bool:
+    """Whether a row is a bookkeeping marker instead of an event's own row.
+
+    There are two kinds of marker:
+
+    - One kind records that an event's payload was replaced (see `replaced_key`).
+    - The other kind redirects a new event ID to the original ID, for a file that was uploaded before (see `linked_id`).
+    """
+    return row.state == "COMPLETED" and row.owner == REPLACING
+
+
+def linked_id(row: InboxRow) -> str | None:
+    """Return the event ID that a row links to, or None if the row isn't a link.
+
+    A link redirects one event ID to another. Links are needed because turning on the ``once_per`` option changes the
+    event IDs of uploaded files. For a file that was received earlier, a link leads from the new ID to the original ID.
+    """
+    return row.message_id if is_replaced_record(row) else None
+
+
+def is_of_file(row: InboxRow) -> bool:
+    """Whether a row's event came from a file upload to a watched S3 prefix."""
+    return re.fullmatch(f"{FILE_ID_PREFIX}[0-9a-f]{{32}}", row.message_id or "") is not None
+
+
+def is_abandoned_load(row: InboxRow) -> bool:
+    """Whether an operator has deleted the message of a partly committed load.
+
+    If so, the operator may also have undone the writes that the load committed.
+    """
+    return is_deleted(row) and row.position.loops > 0
+
+
+def replaced_key(row_key: str, fingerprint: str) -> str:
+    """Return the key of the marker row that records the replacement of the payload with this ``fingerprint``.
+
+    The marker exists only if the payload was replaced. Its key uses only the part of ``fingerprint`` that identifies
+    the content, so a caller that knows only the payload's object key can still find the marker.
+    """
+    consumer, tenant_id, _ = row_key.split("#")
+    content = fingerprint.partition(":")[0]
+    return tables.inbox_key(consumer=consumer, tenant_id=tenant_id, idempotency_key=f"{row_key}\0{content}")
+
+
+def last_reason(row: InboxRow) -> tuple[str, str]:
+    """Return the error code and text to dead-letter a row with."""
+    if row.state == "IN_PROGRESS" or row.last_code is None:
+        return ErrorCode.HANDLER_CRASHED, "an attempt never finished: the process died or ran out of time"
+    return row.last_code, row.last_message or ""
+
+
+def is_overdue(row: InboxRow, now: float) -> bool:
+    """Whether a lease expired before its work was done."""
+    return row.state in {"IN_PROGRESS", "DEAD_LETTERING"} and row.lease_until <= now
+
+
+def is_stuck(row: InboxRow, now: float, *, after_seconds: float) -> bool:
+    """Whether an unfinished row's lease expired, or its last attempt failed, more than ``after_seconds`` ago."""
+    idle_since = row.updated_at if row.state == "FAILED" else row.lease_until
+    return row.state in UNFINISHED and now - idle_since > after_seconds
+
+
+def storable_text(text: object) -> str:
+    """Return an error's text for ``last_message``. No database accepts lone surrogates, and PostgreSQL rejects NUL."""
+    return str(text).replace("\0", r"\x00").encode(errors="replace").decode()

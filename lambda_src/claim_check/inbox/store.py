@@ -1,0 +1,208 @@
+"""The interface that a database implements to hold the inbox.
+
+The database must provide three conditional writes: `InboxTable.take` for the gate, `InboxTable.complete` for the
+commit, and `InboxTable.replace` for every other change to a row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol
+
+from claim_check.errors import ConsumeError
+from claim_check.inbox.rows import InboxRow
+from claim_check.spec.tables import InboxState
+
+if TYPE_CHECKING:
+    from claim_check.runtime import Deadline
+    from claim_check.sharing.turns import Unlock
+
+
+@dataclass(frozen=True, slots=True)
+class Taken:
+    """The gate's write succeeded.
+
+    Attributes:
+        row: The row as it's now stored.
+        interrupted: Whether the row was already ``IN_PROGRESS``, which means that the previous attempt never finished.
+    """
+
+    row: InboxRow
+    interrupted: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Guard:
+    """The values that the stored row must still have for a write to succeed. A field that is None matches any value.
+
+    Once a consumer has taken the lease, all its writes to the row use a guard. Each lease has its own ``owner`` token,
+    so comparing ``owner`` stops a consumer that has lost its lease.
+
+    The token alone isn't enough. Suppose that consumer A's request for the lease is delayed in the network. Meanwhile,
+    consumer B commits a batch of a resumable load. When A's request arrives, it can store A's token, although A doesn't
+    know about B's batch. Every batch changes ``fingerprint``, so comparing that field stops A.
+    """
+
+    owner: str
+    state: InboxState
+    lease_until: float | None = None
+    fingerprint: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Refused:
+    """A conditional write was rejected. ``row`` is the stored row, or None if there isn't one."""
+
+    row: InboxRow | None
+
+
+@dataclass(frozen=True, slots=True)
+class WriteRefused:
+    """The transaction was rejected because of one of the handler's writes. ``index`` is its position, from 0."""
+
+    index: int
+
+
+class HandlerTransaction(Protocol):
+    """The ``tx`` that a handler receives. Each store adds its own methods for reading and writing."""
+
+    def load(self, items: Iterable[Any], apply: Callable[[list[Any], Any], object], size: int | None = None) -> int:
+        """Write ``items`` in batches by calling ``apply(batch, tx)``, committing each item exactly once.
+
+        See `claim_check.handler.transaction.BaseTransaction` for details.
+        """
+
+    def end(self) -> Any:
+        """Return the writes to commit. Any later write raises an error, since it would be lost."""
+
+    def refusal(self, index: int) -> ConsumeError:
+        """Return the error to raise if the write at ``index`` is rejected."""
+
+
+class InboxTable(Protocol):
+    """Conditional writes of inbox rows. Each one is atomic.
+
+    They raise `Unavailable` after throttling, a transaction conflict, a server error, or a lost response. The write may
+    or may not have taken effect, and it's safe to repeat.
+    """
+
+    @property
+    def try_turn_lock(self) -> Callable[[str, float], Unlock | None] | None:
+        """A function that locks out a consumer's other processes, or None if the database has no such lock.
+
+        It takes the consumer's name and the most seconds to hold the lock. See `claim_check.sharing.turns`.
+        """
+
+    def transaction(
+        self, deadline: Deadline, end_reading: Callable[[], None]
+    ) -> AbstractContextManager[HandlerTransaction]:
+        """Open a transaction for a handler. Anything that `complete` hasn't committed is discarded when the block ends.
+
+        Args:
+            deadline: Writes are rejected after this deadline.
+            end_reading: Reads and verifies the rest of the payload. It's called before anything is locked, so that no
+                lock is held during a download.
+        """
+
+    def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
+        """Take the lease on an inbox row atomically, if `claim_check.inbox.may_take` allows it.
+
+        ``wanted`` is the row to write, with the caller's owner token and lease expiry. The stored row keeps its
+        history, and its attempt count goes up by one. See `claim_check.inbox.taken`.
+
+        Raises:
+            InvalidEnvelope: The database can't store one of the row's values.
+        """
+
+    def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
+        """Write ``row`` if the stored row matches ``guard``, and return None on success.
+
+        Without a guard, the row must not exist yet.
+        """
+
+    def complete(
+        self,
+        row: InboxRow,
+        *,
+        guard: Guard,
+        writes: Any,
+        token: str,
+    ) -> Refused | WriteRefused | None:
+        """Commit ``row`` and the handler's writes in one transaction, and return None on success.
+
+        Args:
+            row: The completed row or, during a load, the row with its next position.
+            guard: What the stored row must match. If it doesn't, nothing is committed.
+            writes: The result of `HandlerTransaction.end`.
+            token: An idempotency token of up to 36 characters, which lets the database recognize a repeated request.
+
+        Raises:
+            CommitFailed: The commit was rejected for a reason that a retry can't fix, such as denied access.
+        """
+
+
+class InboxReader(Protocol):
+    """Reads inbox rows for operators and for reconciliation. Only `completed_rows` scans the table.
+
+    The methods raise `ReadRefused` if access is denied, and `Unavailable` after throttling, a server error, or a lost
+    response.
+    """
+
+    def rows(self, keys: Sequence[str]) -> Mapping[str, InboxRow]:
+        """Return the rows with these keys, leaving out any that don't exist. There's no limit on the number of keys."""
+
+    def open_rows(self, consumer: str, *, state: InboxState | None = None) -> Iterator[InboxRow]:
+        """Yield a consumer's rows that aren't completed.
+
+        In DynamoDB, the rows come from a sharded secondary index. Within each shard, the least recently changed rows
+        come first.
+
+        Under sustained load, the results can omit events that the consumer is processing for the first time. To save
+        DynamoDB write units, a busy consumer doesn't index such a row until the attempt fails or the lease is extended.
+        """
+
+    def open_shards(self, consumer: str) -> Sequence[Iterable[InboxRow]]:
+        """Return the rows of `open_rows` in one or more shards, which are read lazily and which no row moves between.
+
+        A resumed reconciliation skips the shards that it has finished.
+        """
+
+    def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:
+        """Yield a consumer's rows that were completed between two times, in any order. This reads the whole table."""
+
+
+class InboxStore(InboxTable, InboxReader, Protocol):
+    """Everything that consumers and operators need from a database that holds the inbox.
+
+    To support a database other than DynamoDB and PostgreSQL:
+
+    1. Implement this protocol, and `claim_check.outbox.rows.OutboxStore`.
+    2. In ``tests/contracts``, add a fixture to ``test_inbox_table.py``, ``test_inbox_reader.py``, and
+       ``test_outbox_table.py``, and add its name to ``case`` in ``conftest.py``.
+    3. Pass the store to ``die_everywhere`` and ``fail_everywhere`` from ``tests/support/crash_points.py``, as
+       ``tests/faults/test_statement_boundaries.py`` does.
+    4. Open it in `claim_check.aws.wiring`.
+    """
+
+    def state_row(self, key: str) -> InboxRow | None:
+        """Return a row with only the fields in `claim_check.states.settings.STATE_ATTRIBUTES`, or None."""
+
+    def delete(self, key: str) -> None:
+        """Delete a row, for example after a test event."""
+
+    def changed_rows(
+        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+    ) -> Iterator[InboxRow]:
+        """Yield the rows that changed after a time, in any order. If ``tenants`` is empty, all tenants are included.
+
+        DynamoDB reads the whole table. Between pages, it calls ``on_skipped`` with the number of rows that didn't
+        match, so the caller can show progress, or raise an exception to stop the scan.
+        """
+
+    def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
+        """Yield all of a tenant's rows, in any order. DynamoDB reads the whole table."""
+
+    def consumers(self, *, rows: int) -> set[str]:
+        """Return the consumer names found in a sample of up to ``rows`` rows."""

@@ -1,0 +1,177 @@
+"""Connects to PostgreSQL on AWS, with credentials from Secrets Manager or IAM."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable
+from functools import lru_cache, partial
+from typing import Any, Final
+
+from botocore.exceptions import BotoCoreError, ClientError
+from botocore.httpsession import get_cert_path
+
+from claim_check.aws.failures import code_of
+from claim_check.aws.session import Clients, shared
+from claim_check.sql import Connection, Database
+from claim_check.sql.database import DEFAULT_PORT, RDS_PROXY_HOST, Address, OwnDatabase
+from claim_check.sql.tls import verification
+from claim_check.sql.url import DatabaseUrl, parse_url
+
+_OPTIONS: Final[dict[str, Any]] = {
+    "autocommit": True,
+    "application_name": "claim-check",
+    "connect_timeout": 30,  # a paused Aurora Serverless cluster takes 15 to 30 seconds to resume
+    "keepalives_idle": 30,
+    "keepalives_interval": 5,
+    "keepalives_count": 3,
+    "tcp_user_timeout": 10_000,  # milliseconds; after a failover, the old host stops responding entirely
+}
+_FIX: Final = (
+    "Fix: check address, security groups, and credentials. Outside the VPC of the database, open a tunnel to its port, "
+    "and set PGHOSTADDR=127.0.0.1"
+)
+_FIXES: Final = {
+    "password authentication failed": "Fix: write the current password to the database's secret",
+    "too many c": "Fix: end connections that are idle, or decrease max_concurrency",
+    "remaining connection slots": "Fix: end connections that are idle, or decrease max_concurrency",
+    'FATAL:  database "': "Fix: create it, or name another one in the URL, or as database_name of PostgresStore",
+    "certificate verify failed": "Fix: check the address. If it is right, set PGSSLROOTCERT to the path of the "
+    "server's CA bundle",
+    "root certificate file": "Fix: download the RDS certificate bundle for the database's Region, and set "
+    "PGSSLROOTCERT to its path",
+    "does not match host name": "Fix: use the endpoint of the database as the host. For a tunnel, set PGHOSTADDR",
+}
+"""The fix for each connection error, keyed by a fragment of the error message."""
+
+_SECRET_FIX: Final = (
+    "Fix: write the keys host, username and password to the secret. If RDS manages it, pass the cluster to "  # noqa: S105 - not a password
+    "PostgresStore with user=secret, or write the host in the URL"
+)
+_FROM_SECRET: Final = {"host": "host", "user": "username", "password": "password", "port": "port", "dbname": "dbname"}
+"""Maps each libpq option to its key in an RDS secret."""
+
+_HOST_VARIABLES: Final = frozenset({"PGHOST", "PGHOSTADDR", "PGSERVICE"})
+
+
+@lru_cache
+def database(url: str) -> Database:
+    """Return the `Database` for a URL. Its connections are shared across the process.
+
+    For RDS, Aurora, RDS Proxy, and Aurora DSQL, the server's certificate is verified, even with ``sslmode=require``.
+
+    Args:
+        url: A URL such as ``postgresql://user@host:5432/name?sslmode=require``. If it has no password, the ``auth``
+            option says where to get credentials: the ARN of an RDS secret, ``iam`` for an RDS or RDS Proxy token, or
+            ``dsql`` for an Aurora DSQL token. The ``default_dbname`` option names the database to use if neither the
+            URL nor the secret names one.
+
+    Raises:
+        InvalidSetting: The URL is malformed, or ``auth`` has an unknown value.
+    """
+    return _new_database(url, _connect)
+
+
+def unshared_database(url: str, clients: Clients) -> Database:
+    """Return a new `Database` that gets its secret or token from ``clients``, and so shares no connections."""
+    return _new_database(url, partial(_connect, clients=clients))
+
+
+def _new_database(url: str, connect: Callable[[DatabaseUrl], Connection]) -> Database:
+    parsed = parse_url(url)
+    options = parsed.options
+    address = Address.of(options.get("host"), options.get("port"), options.get("dbname", parsed.default_dbname))
+    return OwnDatabase(partial(connect, parsed), dsql=parsed.auth == "dsql", address=address)
+
+
+def _connect(url: DatabaseUrl, clients: Clients | None = None) -> Connection:
+    """Open a connection. Credentials are fetched each time, so rotating them doesn't require a restart."""
+    try:
+        options = _OPTIONS | url.options | _credentials(url, clients or shared())
+    except (ClientError, BotoCoreError) as error:
+        raise Connection.OperationalError(f"no credentials: {code_of(error)}. {_FIX}") from None
+    if url.default_dbname:
+        options.setdefault("dbname", url.default_dbname)
+    lacking = _lacking_in_secret(url, options)
+    if lacking and not _names_a_server(options):  # libpq would fall back to a local socket
+        raise Connection.OperationalError(f"{lacking}. {_SECRET_FIX}")
+    verifying = verification(options)
+    try:
+        if "host" in verifying:  # the host lost its final dot, which its line in .pgpass may have
+            options |= _password_for(options)
+        arguments: dict[str, Any] = options | verifying
+        return Connection.connect(**arguments)
+    except Connection.OperationalError as error:
+        reason = str(error).partition("\n")[0]
+    if lacking:
+        raise Connection.OperationalError(f"{reason}; {lacking}. {_SECRET_FIX}")
+    fix = next((fix for part, fix in _FIXES.items() if part in reason), _FIX)
+    raise Connection.OperationalError(f"{reason}. {fix}")
+
+
+def _password_for(options: dict[str, Any]) -> dict[str, str]:
+    """Return the password that libpq would use, which it looks up before the invalid ``sslmode`` stops it."""
+    from psycopg import conninfo, pq  # `claim_check.sql` must load first, to explain a missing psycopg
+
+    libpq_options = {name: value for name, value in options.items() if name != "autocommit"}
+    unconnected = pq.PGconn.connect_start(conninfo.make_conninfo(**libpq_options | {"sslmode": "invalid"}).encode())
+    password = unconnected.password.decode()
+    unconnected.finish()
+    return {"password": password} if password else {}
+
+
+def _credentials(url: DatabaseUrl, clients: Clients) -> dict[str, Any]:
+    given = url.options
+    if url.auth is None:
+        return {}
+    if url.auth == "iam":
+        client = clients.client("rds")
+        return {
+            "password": client.generate_db_auth_token(given["host"], given.get("port", DEFAULT_PORT), given["user"])
+        }
+    if url.auth == "dsql":
+        client = clients.client("dsql")
+        admin = given["user"] == "admin"
+        generate = client.generate_db_connect_admin_auth_token if admin else client.generate_db_connect_auth_token
+        # DSQL endpoints are public, so verify the server before sending the token. boto3's CA bundle includes Amazon's
+        # roots.
+        verified = {"sslmode": "verify-full", "sslrootcert": get_cert_path(verify=True)}
+        return {"password": generate(given["host"], client.meta.region_name), **verified}
+    secret = _read_secret(url.auth, clients)
+    is_tunneled = given.get("hostaddr") or os.environ.get("PGHOSTADDR")
+    if secret.get("port") and RDS_PROXY_HOST.search(given.get("host", "")) and not is_tunneled:
+        secret["port"] = DEFAULT_PORT  # RDS Proxy listens only on this port, and the secret has the database's
+    return {name: secret[key] for name, key in _FROM_SECRET.items() if secret.get(key) and name not in given}
+
+
+def _read_secret(arn: str, clients: Clients) -> dict[str, Any]:
+    client = clients.client("secretsmanager")
+    try:
+        answer = client.get_secret_value(SecretId=arn)
+    except ClientError as error:
+        if f":{client.meta.region_name}:" in arn:
+            raise
+        fix = f"check that the secret or a replica of it is in this Region, {client.meta.region_name}"
+        raise Connection.OperationalError(f"no credentials: {code_of(error)}. Fix: {fix}") from None
+    try:
+        secret = json.loads(answer.get("SecretString", ""))
+    except ValueError:
+        secret = None
+    if not isinstance(secret, dict):
+        raise Connection.OperationalError(f"the secret is not JSON in the format that RDS uses. {_SECRET_FIX}")
+    return secret
+
+
+def _lacking_in_secret(url: DatabaseUrl, options: dict[str, Any]) -> str | None:
+    """Describe the required keys that are missing from both the secret and the URL.
+
+    Return None if no key is missing, or if the URL doesn't name a secret.
+    """
+    if url.auth in {None, "iam", "dsql"}:
+        return None
+    keys = [_FROM_SECRET[name] for name in ("host", "user", "password") if name not in options]
+    return f"the secret has no {', '.join(keys)}" if keys else None
+
+
+def _names_a_server(options: dict[str, Any]) -> bool:
+    return bool(options.keys() & {"host", "hostaddr", "service"} or os.environ.keys() & _HOST_VARIABLES)

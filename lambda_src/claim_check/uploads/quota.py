@@ -1,0 +1,39 @@
+"""Enforces the upload API's hourly quota for each tenant, with counters in the pipeline's inbox table."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from claim_check.dynamodb.client import update
+from claim_check.spec.tables import PARTITION_KEY, upload_quota_key
+
+if TYPE_CHECKING:
+    from mypy_boto3_dynamodb import DynamoDBClient
+
+HOUR_SECONDS: Final = 3600
+
+
+def hourly_quota(
+    client: DynamoDBClient, table: str, limit: int, *, now: Callable[[], float], name: str = ""
+) -> Callable[[str], bool]:
+    """Return a function that counts one request toward a tenant's quota for the current hour.
+
+    The function returns True if the request is allowed, and False if the tenant has already reached ``limit``.
+    ``name`` separates the counters of several APIs that share a table.
+    """
+    suffix = f"#{name}" if name else ""
+
+    def take(tenant_id: str) -> bool:
+        hour = int(now()) // HOUR_SECONDS
+        counted = update(
+            client,
+            table,
+            {PARTITION_KEY: upload_quota_key(f"{tenant_id}#{hour}{suffix}")},
+            "ADD #requests :one SET #ttl = :ttl",
+            condition="attribute_not_exists(#requests) OR #requests < :limit",
+            values={":one": 1, ":limit": limit, ":ttl": (hour + 2) * HOUR_SECONDS},
+        )
+        return counted is not None
+
+    return take
