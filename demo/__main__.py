@@ -13,12 +13,12 @@ from rich.console import Console
 
 from claim_check.errors import ClaimCheckError
 from claim_check.spec.limits import MIB
-from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.local import CdkCliError, EmbeddedAws, EmbeddedAwsError
 from claim_check_ops.local.commands import deploy_app
 from claim_check_ops.local.isolation import isolated_process
 from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.local.postgres import CONTEXT, local_database
+from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.shell.signals import exit_on_sigterm
 from demo.deployment import DOCUMENTS_TABLE, SALES_TABLE, WALLET_TABLE, find_deployment
 from demo.documents import Documents

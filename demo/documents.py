@@ -16,7 +16,7 @@ from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.inbox import InboxRow
 from claim_check.metrics import Metric
 from claim_check_examples.documents import document_key
-from claim_check_ops.verify import record_of
+from claim_check_ops.operations.verify.consumers import record_of
 from demo.deployment import Deployment
 from demo.document_messages import PROCESSED, Case, File, Messages, Sent
 from demo.scenario import TENANT, Row, Scenario, Step

@@ -17,13 +17,13 @@ from claim_check.dynamodb.inbox import inbox_row
 from claim_check.metrics import Metric
 from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.documents import DOCUMENTS_TABLE, document_key
-from claim_check_ops.dlq.pace import Limit
-from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue
-from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
-from claim_check_ops.dlq.report import Report
-from claim_check_ops.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.redrive import OnProgress, Redrive, RedriveOptions
+from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.terminal import format_duration

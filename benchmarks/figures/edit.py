@@ -18,7 +18,7 @@ from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
 from claim_check.runtime import Runtime
 from claim_check.settings import PRODUCER_OUTPUT, ProducerSettings
-from claim_check_ops.init import init
+from claim_check_ops.cli.init import init
 from claim_check_ops.local import CdkCli, CdkCliError, EmbeddedAws, wait_until
 from claim_check_ops.local.edits import Edits
 from claim_check_ops.local.function_output import followed

@@ -16,8 +16,8 @@ from claim_check.aws.session import shared
 from claim_check.messages.delivery import queue_name
 from claim_check.settings import ConsumerSettings
 from claim_check.sql import Database, PostgresInbox
-from claim_check_ops.dlq.inspect_commands import DEFAULT_SAMPLE
-from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.cli.dlq.inspecting import DEFAULT_SAMPLE
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand

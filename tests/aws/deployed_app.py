@@ -21,8 +21,8 @@ from claim_check.dynamodb.client import DynamoDbItems
 from claim_check.errors import Unavailable
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.discovery import inventory
+from claim_check_ops.operations.verify.consumers import record_of
 from claim_check_ops.shell.aws import client, listed
-from claim_check_ops.verify import record_of
 from demo.waiting import wait_until
 from tests.aws.account import Account
 from tests.aws.runner import Mismatch, Stopped, expect

@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from importlib.metadata import version
 
-from claim_check_ops.verify.checks import without_accounts
+from claim_check_ops.operations.verify.checks import without_accounts
 
 _CALLER = re.compile(r"arn:[\w-]+:(?:iam|sts)::\d+:(?:user|federated-user|assumed-role)/(?!cc-test-)\S+")
 """A principal that isn't one of the run's roles. Its name can be a person's."""

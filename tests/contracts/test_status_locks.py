@@ -11,7 +11,7 @@ import pytest
 
 from claim_check.sql import Database
 from claim_check_ops.local.postgres import EmbeddedPostgres
-from claim_check_ops.status import collect
+from claim_check_ops.operations.status import collect
 from demo.waiting import wait_until
 from tests.support.status_world import Command
 

@@ -10,7 +10,7 @@ from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckFunction, FifoOptions
-from claim_check_ops.init import PROJECT
+from claim_check_ops.cli.init import PROJECT
 from tests.changes.grants import Keys
 from tests.support.examples import load
 from tests.support.pages import DOCS, section

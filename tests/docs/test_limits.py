@@ -29,7 +29,7 @@ from claim_check_cdk.routes import subscription_checks
 from claim_check_cdk.routes.key_filters import _MAX_COMPLEXITY
 from claim_check_cdk.routes.notifications import EVENTS
 from claim_check_cdk.stores import postgres_store
-from claim_check_ops.find import search
+from claim_check_ops.operations.find import search
 from tests.support.pages import DOCS, EXAMPLES
 
 ROWS = dict(re.findall(r"^\| (.+?) \| (.+) \|$", (DOCS / "limits.md").read_text(encoding="utf-8"), re.MULTILINE))

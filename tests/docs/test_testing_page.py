@@ -13,7 +13,7 @@ from constructs import Construct
 from claim_check import Table
 from claim_check.testing import run
 from claim_check_cdk import ClaimCheckPipeline
-from claim_check_ops.init import PROJECT
+from claim_check_ops.cli.init import PROJECT
 from tests.support.examples import load
 from tests.support.pages import DOCS, ROOT, prose
 from tests.support.templates import HANDLER, PACKAGE, resources, unbundled_stack

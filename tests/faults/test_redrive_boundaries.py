@@ -18,7 +18,7 @@ from claim_check.dead_letters.archive import decode_archived
 from claim_check.errors import ErrorCode, Unavailable
 from claim_check.messages.envelope_codec import decode
 from claim_check.testing.faults import Crash, When
-from claim_check_ops.dlq.pace import Limit
+from claim_check_ops.operations.dlq.pace import Limit
 from tests.support.dlq_world import DlqWorld
 from tests.support.effort import boundaries_of, sampled
 from tests.support.harness import Sent, documents

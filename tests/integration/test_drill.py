@@ -3,8 +3,8 @@
 import pytest
 
 from claim_check.spec.limits import KIB, MIB
-from claim_check_ops.dlq.pace import Limit
-from claim_check_ops.dlq.report import Moved, Report
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.report import Moved, Report
 from demo.counting_proxy import Read, peak
 from demo.deployment import Deployment
 from demo.drill import DrillRun

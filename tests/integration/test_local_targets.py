@@ -13,7 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from claim_check_ops.cli import app
-from claim_check_ops.init import PROJECT
+from claim_check_ops.cli.init import PROJECT
 from claim_check_ops.local import commands
 from tests.support.pages import EXAMPLES, run_app
 from tests.support.projects import SHARED_BUILDS

@@ -24,10 +24,10 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, OutboxSettings, ProducerSettings, ReconcilerSettings, RelaySettings
 from claim_check.sql import Transaction
 from claim_check.sql.connecting import database
-from claim_check_ops import verify
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres
+from claim_check_ops.operations import verify
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.terminal import iso
 from demo.waiting import wait_until

@@ -10,7 +10,7 @@ import pytest
 
 from claim_check import Event, InvalidSetting, Producer
 from claim_check_cdk import InvalidSettingsError
-from claim_check_ops.init import PROJECT
+from claim_check_ops.cli.init import PROJECT
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from tests.support.deployed import command_environment, deploy, run_command

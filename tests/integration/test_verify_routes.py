@@ -11,8 +11,8 @@ from aws_cdk import aws_sns as sns
 
 from claim_check_cdk import ClaimCheckPipeline, Outbox
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
+from claim_check_ops.operations.verify.consumers import ConsumerTest
 from claim_check_ops.shell.aws import event_source_mappings
-from claim_check_ops.verify.consumers import ConsumerTest
 from tests.support.deployed import deploy, run_command
 
 pytestmark = pytest.mark.integration

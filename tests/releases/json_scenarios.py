@@ -26,16 +26,14 @@ from claim_check.settings import (
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.wire_format import ENDPOINT, OrdinaryDomainRef
 from claim_check.webhooks.https import Answer
-from claim_check_ops import ingest, outbox, reconcile, send, webhooks
-from claim_check_ops.catch_up import command as catch_up
-from claim_check_ops.dlq.announcement import Announcement
-from claim_check_ops.dlq.queue import DeadLetterQueue
-from claim_check_ops.dlq.report import Report
-from claim_check_ops.erase import erasure
-from claim_check_ops.inbox.rerun import KeptMessages
+from claim_check_ops.cli import catch_up, ingest, outbox, reconcile, send, verify, webhooks
+from claim_check_ops.operations.dlq.announcement import Announcement
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.erase import erasure
+from claim_check_ops.operations.inbox.rerun import KeptMessages
+from claim_check_ops.operations.verify.checks import Check
 from claim_check_ops.shell.terminal import iso
-from claim_check_ops.verify import command as verify
-from claim_check_ops.verify.checks import Check
 from tests.support import ingest_world, status_world
 from tests.support.dlq_world import ARN, broken
 from tests.support.drop_world import LOCATIONS, notification

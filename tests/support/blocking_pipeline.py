@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 from claim_check.aws import wiring
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
-from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import TTL_SECONDS

@@ -19,12 +19,12 @@ from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
 from claim_check.messages.payload_kinds import Claim
 from claim_check.settings import ConsumerSettings, ForeignMessages
 from claim_check.testing.clock import ManualClock
-from claim_check_ops.dlq.pace import Limit
-from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue
-from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
-from claim_check_ops.dlq.report import Report
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.redrive import OnProgress, Redrive, RedriveOptions
+from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.fakes.archive import FakeArchive
 from tests.support.fakes.aws_clients import QueueTags
 from tests.support.fakes.inbox_reader import FakeInboxReader

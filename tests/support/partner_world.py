@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from claim_check_ops.catch_up.missed_files import CatchUp
+from claim_check_ops.operations.catch_up.missed_files import CatchUp
 from tests.support.drop_world import DROPS, locations, notification
 from tests.support.replacements import ReplacementWorld
 

@@ -4,7 +4,7 @@ from collections import Counter
 from dataclasses import dataclass, replace
 
 from claim_check import PermanentError, Table
-from claim_check_ops.dlq.replacement import Replacement
+from claim_check_ops.operations.dlq.replacement import Replacement
 from tests.support.dlq_world import DlqWorld
 from tests.support.drop_world import DropWorld
 

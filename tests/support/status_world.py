@@ -16,9 +16,9 @@ from claim_check.spec import tables
 from claim_check.spec.tables import InboxState
 from claim_check.testing.clock import START
 from claim_check_ops.cli import app
+from claim_check_ops.operations.status.collect import Region
+from claim_check_ops.operations.status.facts import EventSourceMapping
 from claim_check_ops.shell import aws
-from claim_check_ops.status.collect import Region
-from claim_check_ops.status.facts import EventSourceMapping
 from tests.support.fakes.aws_clients import FakeCloudWatch, FakeLambda, FakeSqs, FakeSts
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.fakes.stacks import FakeStacks

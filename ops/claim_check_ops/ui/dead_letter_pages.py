@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from flask import redirect, render_template
 
-from claim_check_ops.dlq.inspect_commands import DEFAULT_SAMPLE
-from claim_check_ops.dlq.queue import find_dlq
+from claim_check_ops.cli.dlq.inspecting import DEFAULT_SAMPLE
+from claim_check_ops.operations.dlq.queue import find_dlq
 from claim_check_ops.ui.addresses import function_name, link, optional, repeated
 from claim_check_ops.ui.paging import Page
 

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 from claim_check.errors import WAITING
 from claim_check.inbox.rows import RERUN
-from claim_check_ops.events.loads import shown_state
-from claim_check_ops.events.row_advice import blocks_its_group, operator_decision
-from claim_check_ops.events.row_views import row_document
+from claim_check_ops.operations.events.loads import shown_state
+from claim_check_ops.operations.events.row_advice import blocks_its_group, operator_decision
+from claim_check_ops.operations.events.row_views import row_document
 
 if TYPE_CHECKING:
     from claim_check.inbox import InboxRow

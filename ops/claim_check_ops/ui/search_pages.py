@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Final
 from flask import redirect, render_template, request, url_for
 
 from claim_check.errors import InvalidSetting
+from claim_check_ops.cli.find import partial_loads
 from claim_check_ops.discovery.deployments import COMPONENT_KINDS, deployed
 from claim_check_ops.discovery.inventory import current_inventory
-from claim_check_ops.find.command import partial_loads
-from claim_check_ops.find.search import search
+from claim_check_ops.operations.find.search import search
 from claim_check_ops.shell.options import age_or_time
 from claim_check_ops.ui.addresses import optional
 from claim_check_ops.ui.paging import Page
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from werkzeug import Response
 
-    from claim_check_ops.find.results import SearchResult
+    from claim_check_ops.operations.find.results import SearchResult
     from claim_check_ops.ui.receiver import Receiver
 
 _KEPT_SEARCHES: Final = 5

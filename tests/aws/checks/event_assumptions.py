@@ -8,8 +8,8 @@ from claim_check.ingest.notifications import TEST_EVENT, parse
 from claim_check.messages.event import DOMAIN_INTEGER_MAX
 from claim_check.spec.limits import S3_MAX_OBJECT_BYTES
 from claim_check_ops.discovery.inventory import DeploymentNotFound
+from claim_check_ops.operations.verify.subscriptions import subscriptions_in
 from claim_check_ops.shell.aws import client, get_queue
-from claim_check_ops.verify.subscriptions import subscriptions_in
 from tests.aws.deployed_app import unique
 from tests.aws.names import AWKWARD, OBSERVED_PREFIX, OBSERVED_SOURCE
 from tests.aws.runner import Mismatch, expect, needs_aws

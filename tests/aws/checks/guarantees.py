@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES
 from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
-from claim_check_ops.dlq.pace import Limit
-from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue
-from claim_check_ops.dlq.redrive import WINDOW, Redrive, RedriveOptions, Stopped
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.redrive import WINDOW, Redrive, RedriveOptions, Stopped
+from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import client, get_queue, listed
 from claim_check_ops.ui.previews import Preview, PreviewedPlanner
 from tests.aws.checks.claims import publish_false_claim

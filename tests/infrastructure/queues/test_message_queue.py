@@ -16,7 +16,7 @@ from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS
 from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue, RetentionTerms
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.tokens import lazy_number
-from claim_check_ops.status.collect import OWN_QUEUE
+from claim_check_ops.operations.status.collect import OWN_QUEUE
 from tests.support.templates import (
     broken_rules_of,
     findings,

@@ -16,7 +16,7 @@ def install(monkeypatch, clock, *, sleep):
     _replace_default(monkeypatch, "monotonic", clock.monotonic)
     _replace_default(monkeypatch, "sleep", sleep)
     monkeypatch.setattr(time, "time", clock.now)
-    monkeypatch.setattr("claim_check_ops.send_outcomes.time", SimpleNamespace(sleep=sleep))
+    monkeypatch.setattr("claim_check_ops.operations.send_outcomes.time", SimpleNamespace(sleep=sleep))
     monkeypatch.setattr("claim_check.sql.outbox.PostgresOutbox.wait", lambda *_: False)  # a sweep makes one pass
 
 

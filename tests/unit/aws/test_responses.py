@@ -7,7 +7,7 @@ from claim_check.aws.failures import kind_of
 from claim_check.aws.responses import UnreadableResponse
 from claim_check.aws.session import shared
 from claim_check.messages.payload_kinds import UnverifiedClaim
-from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.operations.dlq.role import ConsumerRole
 from tests.support.scripted_aws import scripted_aws
 
 PAGE = b"<!DOCTYPE html>\n<html><body>Blocked<br></body></html>"

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from benchmarks.large_archive import LargeArchive
 from claim_check.messages.delivery import queue_name
-from claim_check_ops.dlq import views
+from claim_check_ops.operations.dlq import views
 from tests.support.dlq_world import DlqWorld
 
 

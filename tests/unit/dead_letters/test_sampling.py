@@ -18,12 +18,12 @@ from claim_check.messages.payload_kinds import Claim
 from claim_check.runtime import Runtime
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.tables import InboxState
-from claim_check_ops.dlq import listing, listing_views, redrive_views, views
-from claim_check_ops.dlq.pace import Limit
-from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.queue import Sample
-from claim_check_ops.events.dead_letters import COMPLETED, UNTRACED, DeadLetteredMessage
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.dlq import listing, listing_views, redrive_views, views
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.queue import Sample
+from claim_check_ops.operations.events.dead_letters import COMPLETED, UNTRACED, DeadLetteredMessage
+from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.terminal import iso
 from tests.support.dlq_world import DlqWorld
 from tests.support.harness import TTL_SECONDS

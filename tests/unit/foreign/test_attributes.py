@@ -9,8 +9,8 @@ from claim_check import InvalidSetting
 from claim_check.inbox import message_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.testing import run, run_exported
-from claim_check_ops.dlq.export import export_message
-from claim_check_ops.inbox.rerun import InboxSource
+from claim_check_ops.operations.dlq.export import export_message
+from claim_check_ops.operations.inbox.rerun import InboxSource
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.foreign_world import CONTENT, FOREIGN, FOREIGN_BUCKET, notification, pointer, size, text
 from tests.support.other_producers import (

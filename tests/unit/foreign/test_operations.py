@@ -9,7 +9,7 @@ import pytest
 from claim_check.dead_letters.archive import decode_archived, encode_archived
 from claim_check.foreign import Decoded
 from claim_check.inbox import message_of
-from claim_check_ops.dlq import views
+from claim_check_ops.operations.dlq import views
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.foreign_world import CONTENT, FOREIGN_BUCKET
 from tests.support.harness import TENANT

@@ -8,10 +8,10 @@ import pytest
 from botocore.exceptions import ClientError, EndpointConnectionError
 from flask import Flask
 
-from claim_check_ops import reconcile
+from claim_check_ops.cli import reconcile
+from claim_check_ops.cli import status as status_command
 from claim_check_ops.discovery.inventory import Inventory, WorkersUnknown
 from claim_check_ops.shell import aws
-from claim_check_ops.status import command as status_command
 from claim_check_ops.ui import pages
 from tests.support.fakes.stacks import FakeStacks
 from tests.support.status_world import VARIABLES, Command

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from claim_check.settings import ConsumerSettings, DeadLetterSettings
+from claim_check_ops.cli.erase import _prepare
 from claim_check_ops.discovery.deployments import archive_bucket, consumers_of
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
 from claim_check_ops.discovery.reconciler_lookup import reconciler_settings
-from claim_check_ops.erase.command import _prepare
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.inbox.restore.outbox_routes import routes_to
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.inbox.restore.outbox_routes import routes_to
 from tests.support.pages import ROOT
 from tests.support.status_world import VARIABLES, Command
 

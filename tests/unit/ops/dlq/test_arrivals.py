@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from claim_check.dead_letters.archive import ArchivedMessage
-from claim_check_ops.erase.messages import erase_messages
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.erase.messages import erase_messages
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.arrivals import Arrivals
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DAY, DlqWorld

@@ -12,13 +12,13 @@ from claim_check.inbox import ERASED, SKIPPED
 from claim_check.inbox.rows import NEVER
 from claim_check.settings import ForeignMessages, IngestSettings
 from claim_check.testing.clock import START
-from claim_check_ops.dlq.deletion import Deletion, only_in_inbox
-from claim_check_ops.dlq.ingests import NoRows
-from claim_check_ops.dlq.order import out_of_order, with_waiting_groups
-from claim_check_ops.dlq.planner import Planned, RedrivePlanner
-from claim_check_ops.dlq.queue import Sample
-from claim_check_ops.events.dead_letters import PayloadCheck
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.dlq.deletion import Deletion, only_in_inbox
+from claim_check_ops.operations.dlq.ingests import NoRows
+from claim_check_ops.operations.dlq.order import out_of_order, with_waiting_groups
+from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
+from claim_check_ops.operations.dlq.queue import Sample
+from claim_check_ops.operations.events.dead_letters import PayloadCheck
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_world import ARN, DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld
 from tests.support.fakes.ingest import FakeBucket
 from tests.support.harness import TTL_SECONDS
@@ -126,7 +126,7 @@ def test_a_queue_of_the_same_name_in_another_account_is_not_the_source(world, ar
 
 @pytest.mark.parametrize("to, problem", [("typo", "no such queue"), ("documents-dlq", "queue itself")])
 def test_the_destination_must_be_another_queue(world, monkeypatch, to, problem):
-    monkeypatch.setattr("claim_check_ops.dlq.planner.location", lambda: "this account")
+    monkeypatch.setattr("claim_check_ops.operations.dlq.planner.location", lambda: "this account")
     with pytest.raises(InvalidSetting, match=problem):
         RedrivePlanner(world.dlq(), to=to)
 

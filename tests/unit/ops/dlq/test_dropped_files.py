@@ -9,10 +9,10 @@ from claim_check import ForeignMessages
 from claim_check.drops.notifications import claim_of, event_of
 from claim_check.messages.envelope_codec import encode
 from claim_check.spec.limits import DAY_SECONDS
-from claim_check_ops.dlq import listing, listing_views
-from claim_check_ops.erase.messages import erase_messages
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.dlq import listing, listing_views
+from claim_check_ops.operations.erase.messages import erase_messages
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, keep_file, notification
 from tests.support.harness import Sent

@@ -20,7 +20,7 @@ from claim_check.messages.envelope_codec import encode
 from claim_check.spec.limits import MIB
 from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check.testing import run_exported
-from claim_check_ops.init import PROJECT
+from claim_check_ops.cli.init import PROJECT
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.examples import load

@@ -9,7 +9,7 @@ from typer.main import get_command
 from claim_check.inbox.rows import REPLACING, RERUN
 from claim_check.messages.delivery import queue_name
 from claim_check.testing.clock import START
-from claim_check_ops.dlq.commands import app
+from claim_check_ops.cli.dlq import app
 from claim_check_ops.shell.terminal import iso
 from tests.support.arrivals import CONDITIONS, Arrivals
 from tests.support.dlq_command import Command

@@ -16,9 +16,9 @@ from claim_check.messages.delivery import queue_name
 from claim_check.settings import ForeignMessages
 from claim_check.sql import Connection
 from claim_check.sql.connecting import database
-from claim_check_ops.erase.messages import erase_messages
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.erase.messages import erase_messages
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.arrivals import CONDITIONS, Arrivals
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import ARN, DAY, DlqWorld, broken
@@ -338,7 +338,7 @@ def test_deleting_a_message_that_no_consumer_has_seen_since_its_redrive_closes_i
 @pytest.mark.parametrize("copy_is_read_first", [False, True])
 def test_deleting_a_redriven_duplicate_leaves_the_row_to_the_original(tmp_path, monkeypatch, copy_is_read_first):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("claim_check_ops.dlq.queue.WINDOW", 1)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.queue.WINDOW", 1)
     world = DlqWorld()
     world.dead()
     world.faults.fail("delete_batch", KeyboardInterrupt())

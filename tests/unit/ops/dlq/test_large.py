@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from claim_check.messages.payload_kinds import BinaryInline, Inline, UnverifiedInline
-from claim_check_ops.dlq.bodies import without_body
-from claim_check_ops.erase.messages import erase_messages
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.dlq.bodies import without_body
+from claim_check_ops.operations.erase.messages import erase_messages
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.archive_world import REMAINING, ArchiveWorld
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld
@@ -120,7 +120,7 @@ def test_a_message_keeps_its_size_and_fingerprint_without_its_body(kind):
     "line, code", [("redrive", 1), ("show unknown", 1), ("delete --since 1d", 0), ("redrive --go --id unknown", 2)]
 )
 def test_memory_does_not_grow_with_the_bodies(line, code, tmp_path, monkeypatch):
-    monkeypatch.setattr("claim_check_ops.dlq.queue.WINDOW", 2)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.queue.WINDOW", 2)
     world = DlqWorld()
     text = json.dumps("x" * 100_000)
     world.die(*(world.send(world.envelope(text.encode(), inline=True)) for _ in range(40)))
@@ -141,5 +141,5 @@ def test_memory_does_not_grow_with_the_bodies(line, code, tmp_path, monkeypatch)
 def test_a_list_is_complete_even_if_sqs_still_counts_deleted_messages(tmp_path, monkeypatch):
     world = DlqWorld()
     world.dead(3)
-    monkeypatch.setattr("claim_check_ops.dlq.queue.DeadLetterQueue.count", lambda *_: 5)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.queue.DeadLetterQueue.count", lambda *_: 5)
     assert Command(world, tmp_path, monkeypatch).run("list", "--all", "--json")["complete"]

@@ -6,7 +6,7 @@ import pytest
 
 from claim_check import AccessDenied, RetryLater, Unavailable
 from claim_check.spec.limits import DAY_SECONDS
-from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.operations.dlq.role import ConsumerRole
 from tests.support.dlq_command import Command
 from tests.support.drop_world import DROPS
 from tests.support.partner_world import KEY, PartnerWorld

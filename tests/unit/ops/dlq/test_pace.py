@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check.publish.batching import Item
-from claim_check_ops.dlq.pace import Limit, Pace, calls
-from claim_check_ops.dlq.queue import one_ahead
+from claim_check_ops.operations.dlq.pace import Limit, Pace, calls
+from claim_check_ops.operations.dlq.queue import one_ahead
 
 RATES = st.floats(0.01, 1000.0)
 COSTS = st.lists(st.tuples(st.integers(0, 5000), st.floats(0, 3)), min_size=1, max_size=40)

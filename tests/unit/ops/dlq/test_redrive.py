@@ -20,11 +20,11 @@ from claim_check.metrics import Metric
 from claim_check.settings import ForeignMessages
 from claim_check.spec.limits import KIB, SQS_MAX_MESSAGE_BYTES
 from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
-from claim_check_ops.dlq.export import export_message
-from claim_check_ops.dlq.pace import Limit
-from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.redrive import Redrive, RedriveOptions
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.dlq.export import export_message
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.redrive import Redrive, RedriveOptions
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_world import DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.fakes.archive import FakeArchive
 from tests.support.handler_errors import Unreadable

@@ -3,9 +3,9 @@
 from collections import Counter
 
 from claim_check import RetryLater
-from claim_check_ops.dlq import redrive_views
-from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.report import Report
+from claim_check_ops.operations.dlq import redrive_views
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.report import Report
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld
 

@@ -13,10 +13,10 @@ from claim_check.settings import ForeignMessages
 from claim_check.testing.clock import START
 from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.discovery.inventory import NoDeployment
-from claim_check_ops.erase.erasure import Erasure
-from claim_check_ops.erase.messages import erase_messages
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.erase.erasure import Erasure
+from claim_check_ops.operations.erase.messages import erase_messages
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import ARN, DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.harness import TENANT, documents
@@ -44,7 +44,7 @@ def test_delete_fails_if_even_one_unseen_message_could_match(world, command, *, 
 
 @pytest.mark.parametrize("limit, is_exact", [(1, False), (4, True)])
 def test_the_count_of_a_partly_read_archive_is_a_minimum(world, command, monkeypatch, limit, is_exact):
-    monkeypatch.setattr("claim_check_ops.dlq.queue.COUNTED_AHEAD", 1)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.queue.COUNTED_AHEAD", 1)
     world.dead(3)
     world.archive_all()
     assert command.run("list", f"--limit={limit}", "--json")["countedAll"] == is_exact
@@ -108,7 +108,7 @@ def test_erase_fails_in_an_account_without_consumers(monkeypatch):
 
 
 def test_many_waiting_messages_do_not_hide_later_failures(world, command, monkeypatch):
-    monkeypatch.setattr("claim_check_ops.dlq.report.ROWS_AT_ONCE", 4)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.report.ROWS_AT_ONCE", 4)
     waiting = {sent.envelope.message_id for sent in world.dead(12)[:8]}
 
     def handle(message, _tx):
@@ -121,7 +121,7 @@ def test_many_waiting_messages_do_not_hide_later_failures(world, command, monkey
 
 @pytest.mark.parametrize("position", [2, 5])
 def test_a_successful_retry_among_many_messages_is_not_reported_as_a_failure(world, command, monkeypatch, position):
-    monkeypatch.setattr("claim_check_ops.dlq.report.ROWS_AT_ONCE", 4)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.report.ROWS_AT_ONCE", 4)
     ids = [sent.envelope.message_id for sent in world.dead(40)]
     failures = {ids[position]: RetryLater("busy", seconds=2)}
 
@@ -145,7 +145,7 @@ def test_a_redrive_explains_each_cause_once(world, command, go):
 
 
 def test_a_stopped_redrive_says_that_it_counts_only_the_unselected_messages_that_it_read(world, command, monkeypatch):
-    monkeypatch.setattr("claim_check_ops.dlq.redrive.WINDOW", 10)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.redrive.WINDOW", 10)
     world.dead()
     for _ in range(30):
         world.put_dead("not JSON")

@@ -8,7 +8,7 @@ from botocore.stub import ANY, Stubber
 
 from claim_check.aws.session import Clients
 from claim_check.messages.payload_kinds import Claim
-from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.operations.dlq.role import ConsumerRole
 from claim_check_ops.shell import aws
 
 ROLE = "arn:aws:iam::111122223333:role/consumer"

@@ -10,8 +10,8 @@ from botocore.exceptions import ClientError
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.errors import AccessDenied, Unavailable
 from claim_check.settings import IngestSettings
-from claim_check_ops.dlq.ingests import NoRows
-from claim_check_ops.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.ingests import NoRows
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from tests.support.dlq_world import DlqWorld
 from tests.support.fakes.ingest import FakeBucket
 from tests.support.harness import BUCKET

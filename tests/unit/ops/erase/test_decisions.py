@@ -7,11 +7,11 @@ import pytest
 from claim_check.inbox import ERASED
 from claim_check.settings import ForeignMessages
 from claim_check.spec.object_keys import object_key, tenant_prefix
-from claim_check_ops.erase.messages import erase_messages
-from claim_check_ops.erase.others import Owner, needed_payloads
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.erase.senders import note_payload, payloads_left, senders_locations
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.erase.messages import erase_messages
+from claim_check_ops.operations.erase.others import Owner, needed_payloads
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.erase.senders import note_payload, payloads_left, senders_locations
+from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_world import DAY, DlqWorld
 from tests.support.drop_world import DROPS, LOCATIONS
 from tests.support.harness import BUCKET, CONSUMER, TENANT

@@ -296,7 +296,7 @@ def test_an_interrupted_erasure_says_so_and_a_second_run_finishes_it(account, mo
 
     words = "erase --tenant {tenant} --go" + " --json" * as_json
     with monkeypatch.context() as patch:
-        patch.setattr("claim_check_ops.erase.erasure.needed_payloads", interrupt)
+        patch.setattr("claim_check_ops.operations.erase.erasure.needed_payloads", interrupt)
         done = account.run(words)
     assert (done.returncode, "payload" in account.places()) == (130, True)
     assert "run the same command again" in done.stderr.partition("Interrupted.")[2]
@@ -311,7 +311,7 @@ def test_erase_still_prints_its_report_if_the_credentials_expire(account, monkey
     def expire(*_):
         raise RuntimeError("Credentials were refreshed, but the refreshed credentials are still expired.")
 
-    monkeypatch.setattr("claim_check_ops.erase.erasure.needed_payloads", expire)
+    monkeypatch.setattr("claim_check_ops.operations.erase.erasure.needed_payloads", expire)
     done = account.run("erase --tenant {tenant} --go --reveal --json")
     report = json.loads(done.stdout)
     assert (done.returncode, report["sendersObjects"]) == (1, [])

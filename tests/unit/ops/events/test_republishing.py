@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from claim_check.inbox.rows import DELETED, Position
-from claim_check_ops.events.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
-from claim_check_ops.inbox.rerun import KeptMessages, RerunPlanner
+from claim_check_ops.operations.events.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
+from claim_check_ops.operations.inbox.rerun import KeptMessages, RerunPlanner
 from tests.support.harness import Fakes
 from tests.support.partner_world import PartnerWorld
 from tests.support.replacements import BROKEN, CORRECTED

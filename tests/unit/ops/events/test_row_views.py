@@ -8,8 +8,8 @@ import pytest
 
 from claim_check.spec.object_keys import key_hash
 from claim_check.testing.clock import START
-from claim_check_ops.events.dead_letters import redacted
-from claim_check_ops.events.row_views import row_document
+from claim_check_ops.operations.events.dead_letters import redacted
+from claim_check_ops.operations.events.row_views import row_document
 from tests.support.status_world import (
     KEY,
     row,

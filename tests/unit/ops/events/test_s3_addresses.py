@@ -5,8 +5,7 @@ from types import SimpleNamespace
 import pytest
 from typer.testing import CliRunner
 
-from claim_check_ops import ingest
-from claim_check_ops.cli import app
+from claim_check_ops.cli import app, ingest
 from tests.support.scripted_aws import scripted_aws
 
 

@@ -13,9 +13,9 @@ from typer.testing import CliRunner
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
 from claim_check.messages.envelope_codec import encode
 from claim_check_ops.cli import app
-from claim_check_ops.erase.messages import erase_messages
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.events.selection import Selection
+from claim_check_ops.operations.erase.messages import erase_messages
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import aws
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld

@@ -8,12 +8,12 @@ import pytest
 
 from claim_check.errors import AccessDenied
 from claim_check.spec.object_keys import object_key
-from claim_check_ops.dlq.queue import DeadLetterQueue
-from claim_check_ops.events.selection import Selection
-from claim_check_ops.find.command import _summary
-from claim_check_ops.find.consumers import ConsumerSearch
-from claim_check_ops.find.reading import Reading
-from claim_check_ops.find.results import SearchResult
+from claim_check_ops.cli.find import _summary
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.operations.find.consumers import ConsumerSearch
+from claim_check_ops.operations.find.reading import Reading
+from claim_check_ops.operations.find.results import SearchResult
 from tests.support.foreign_world import FOREIGN_BUCKET
 from tests.support.harness import BUCKET
 from tests.support.replacements import CORRECTED, ReplacementWorld, csv_file

@@ -15,9 +15,9 @@ from claim_check.spec.tables import dead_letter_key
 from claim_check.states.reader import EventStates
 from claim_check.testing.faults import Crash
 from claim_check_ops.discovery.inventory import DeployedFunction
-from claim_check_ops.erase.erasure import Erasure
-from claim_check_ops.erase.report import ErasureReport
-from claim_check_ops.status.checks import blocked_groups
+from claim_check_ops.operations.erase.erasure import Erasure
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.status.checks import blocked_groups
 from tests.support import rejections
 from tests.support.blocking_pipeline import BlockingPipeline
 from tests.support.harness import CONSUMER, EVENT_TYPE, TENANT, TTL_SECONDS
@@ -155,7 +155,7 @@ def test_a_rejected_message_moves_to_a_newly_added_dlq_unless_an_operator_skippe
 def erase(pipeline, monkeypatch, tenant, *ids):
     rows = pipeline.world.table.rows
     pipeline.inbox.tenant_rows = lambda name: [row for row in rows.values() if row.tenant_id == name]
-    monkeypatch.setattr("claim_check_ops.erase.erasure.inbox_table", lambda _: pipeline.inbox)
+    monkeypatch.setattr("claim_check_ops.operations.erase.erasure.inbox_table", lambda _: pipeline.inbox)
     monkeypatch.setattr(Erasure, "_announce_scans", lambda _: None)
     report = ErasureReport(tenant_id=tenant, dry_run=False)
     erasure = Erasure(report, ids, [DeployedFunction(None, pipeline.variables)], other_functions=None)

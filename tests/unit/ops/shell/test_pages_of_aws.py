@@ -9,13 +9,13 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from claim_check_ops.dlq.role import ConsumerRole
 from claim_check_ops.local.batch_calls import allow_batch_calls
 from claim_check_ops.local.function_output import FunctionOutput
 from claim_check_ops.local.monitoring import QueueMetrics
+from claim_check_ops.operations.dlq.role import ConsumerRole
+from claim_check_ops.operations.status.collect import unread_queues
+from claim_check_ops.operations.status.metrics import read_metrics
 from claim_check_ops.shell import aws
-from claim_check_ops.status.collect import unread_queues
-from claim_check_ops.status.metrics import read_metrics
 from tests.support.harness import Fakes
 
 

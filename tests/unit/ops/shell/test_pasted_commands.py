@@ -13,10 +13,10 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check.errors import Unavailable
+from claim_check_ops.operations.status.next_steps import read_log, receive_from, revive_worker
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.running_command import RunningCommand, running
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.status.next_steps import read_log, receive_from, revive_worker
 from claim_check_ops.ui.formats import with_code
 from tests.support import status_world
 from tests.support.dlq_command import Command
@@ -49,7 +49,7 @@ def _narrow_terminal(monkeypatch):
 def test_dlq_show_passes_a_senders_attribute_as_one_search_term(logged_id, fifo, tmp_path, monkeypatch):
     world = DlqWorld(fifo=fifo)
     dlq = replace(world.dlq(), log_group="Shop-orders")
-    monkeypatch.setattr("claim_check_ops.dlq.invocation.find_dlq", lambda *_, **__: dlq)
+    monkeypatch.setattr("claim_check_ops.cli.dlq.invocation.find_dlq", lambda *_, **__: dlq)
     identity = world.put_dead("{}", deadLettered=json.dumps({"originalMessageId": logged_id}))
     printed = Command(world, tmp_path, monkeypatch).run("show", identity)
     (words,) = pasted(re.search("aws logs.*?text\n", printed, re.DOTALL)[0])

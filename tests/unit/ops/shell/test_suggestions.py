@@ -10,9 +10,9 @@ from typer.main import get_command
 
 import claim_check_ops
 from claim_check_ops.cli import app
+from claim_check_ops.operations.status.next_steps import read_log
 from claim_check_ops.shell.running_command import RunningCommand, running
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.status.next_steps import read_log
 from tests.support.status_world import Command, row
 
 CLI = get_command(app)
@@ -29,7 +29,7 @@ NOT_SUGGESTIONS = {
     "dlq/planner.py: dlq redrive",
     "dlq/queue.py: dlq list",
     "erase/report.py: erase",
-    "inbox/commands.py: status",
+    "cli/inbox.py: status",
     "local/cloudformation.py: aws",
     "shell/suggestions.py: aws",
     "shell/suggestions.py: claim-check",

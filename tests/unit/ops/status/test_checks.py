@@ -20,13 +20,13 @@ from claim_check.testing.clock import START
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery.inventory import DeployedFunction
-from claim_check_ops.events import lookup
+from claim_check_ops.operations.events import lookup
+from claim_check_ops.operations.status.checks import active_alarms
+from claim_check_ops.operations.status.collect import read_alarms, read_component, unread_queues
+from claim_check_ops.operations.status.model import Component, Finding
 from claim_check_ops.shell import aws
 from claim_check_ops.shell.suggestions import aws_for_emulator
 from claim_check_ops.shell.terminal import iso
-from claim_check_ops.status.checks import active_alarms
-from claim_check_ops.status.collect import read_alarms, read_component, unread_queues
-from claim_check_ops.status.model import Component, Finding
 from tests.support.fakes.aws_clients import FakeCloudWatch, FakeSqs
 from tests.support.fakes.outbox_table import FakeOutboxTable
 from tests.support.status_world import (

@@ -10,9 +10,9 @@ from flask import Flask
 
 from claim_check.settings import WebhookSettings
 from claim_check.testing.clock import START
+from claim_check_ops.cli import status as status_command
+from claim_check_ops.operations.status import collect
 from claim_check_ops.shell import aws
-from claim_check_ops.status import collect
-from claim_check_ops.status import command as status_command
 from claim_check_ops.ui import pages
 from tests.support.status_world import DLQ, VARIABLES, VISIBLE, Command
 

@@ -14,12 +14,12 @@ from typer.testing import CliRunner
 from claim_check.messages.delivery import Delivery
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
+from claim_check_ops.cli import verify as command
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
-from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.verify.checks import Check, Steps, run
+from claim_check_ops.operations.verify.consumers import ConsumerTest
 from claim_check_ops.shell import aws
-from claim_check_ops.verify import command
-from claim_check_ops.verify.checks import Check, Steps, run
-from claim_check_ops.verify.consumers import ConsumerTest
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])

@@ -9,8 +9,9 @@ import pytest
 
 from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check.testing.ledger import InMemoryLedger
+from claim_check_ops.cli import verify as command
 from claim_check_ops.discovery.inventory import DeployedFunction
-from claim_check_ops.verify import command, ingests
+from claim_check_ops.operations.verify import ingests
 from tests.support.ingest_world import BUCKET, SETTINGS, TOMBSTONE_SECONDS, IngestWorld
 from tests.support.status_world import VARIABLES
 

@@ -1,0 +1,221 @@
+"""The ``claim-check erase`` command, which deletes the stored data of a tenant, or of individual events."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import time
+from contextlib import suppress
+from typing import Annotated
+
+import typer
+from botocore.exceptions import BotoCoreError, ClientError
+from rich.console import Console
+
+from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.spec.object_keys import is_name
+from claim_check_ops.discovery.deployments import every_function
+from claim_check_ops.discovery.inventory import (
+    DeployedFunction,
+    NoDeployment,
+    WorkersUnknown,
+    current_inventory,
+    unreadable,
+    why_unreadable,
+)
+from claim_check_ops.operations.erase.erasure import Erasure
+from claim_check_ops.operations.erase.others import owners_of
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.erase.senders import payloads_left
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.aws import expiry_as_aws_error, without_credentials
+from claim_check_ops.shell.interruptions import interruption_text
+from claim_check_ops.shell.options import DryRun
+from claim_check_ops.shell.signals import exit_on_sigterm
+from claim_check_ops.shell.suggestions import suggest
+
+
+def erase(
+    *,
+    tenant: Annotated[str, typer.Option(help="Tenant whose data to delete.")],
+    identity: Annotated[
+        list[str] | None,
+        typer.Option("--id", help="Only this event, by ID, or by idempotency key if it has one. Repeatable."),
+    ] = None,
+    dry_run: DryRun = True,
+    stack: Annotated[str | None, typer.Option(help="Only this stack's data. Default: all stacks.")] = None,
+    reveal: Annotated[
+        bool, typer.Option("--reveal", help="List the keys of payloads that remain in other producers' buckets.")
+    ] = False,
+    as_json: terminal.AsJson = False,
+) -> None:
+    """Delete all of a tenant's data, or only the events named with --id. Without --go, print what would be deleted.
+
+    This deletes payloads (all versions), derived data, unfinished uploads, outbox rows, dead-lettered messages
+    (including archived ones), and webhook endpoints. Inbox rows are stripped of their data but kept, so that no event
+    is processed twice. Your own items in an inbox or outbox table are left alone. Without --id, a message that another
+    application sent straight to the dead-letter queue is deleted too, if its `tenantId` attribute names the tenant.
+
+    The report contains the tenant, hashes of the event IDs, and the number of items deleted from each place. It also
+    tells you if any of these were left behind:
+
+    - Objects under a legal hold or an Object Lock retention period. Each version is listed with a hash of its key.
+      Remove the hold or wait for the retention period to end, and then run the command again.
+    - Payloads in another producer's bucket, and files that partners uploaded. List their keys with --reveal, and
+      delete them yourself. Save the list, because the inbox no longer has the keys after --go. In a versioned bucket,
+      delete the versions that hold these payloads. Before --go, `inbox show` prints an event's version if it's known.
+    - Dead-lettered messages that aren't valid envelopes, but contain the tenant or, with --id, the event ID. Delete
+      them with `dlq delete --id`. That command saves copies to a file, so delete the file too.
+    - Dead-lettered messages that another process has received, or that have ten others ahead of them in their FIFO
+      group. Wait, or redrive the messages ahead of them. Then run the command again.
+    - Another consumer's rows and dead-lettered messages in a shared table, database, or dead-letter queue. Run the
+      command for that consumer's stack, or with its environment variables set.
+    - Items in an outbox table that only resemble rows, and so may be your own.
+    - Payloads in a shared bucket that another consumer's events also use. These payloads are deleted when you erase
+      that consumer's data. With --id, other consumers are detected only if they're deployed with the constructs and
+      you use --stack. An event that is still in the other consumer's queue doesn't protect its payload.
+    - The data of the library's functions whose environment variables you can't decrypt. Get kms:Decrypt on their keys,
+      and run the command again.
+    - With --stack, the data of nested stacks. They don't change the exit code. Run the command for each of them.
+    - With --stack, an archive whose consumer and DlqMonitor are in different stacks. It doesn't change the exit code.
+      Run the command without --stack.
+
+    Erasing a whole tenant scans the inbox and outbox tables, and the command prints how many read request units the
+    scans take. For a pipeline with `on_poison="block"`, the command scans the inbox once more, even with --id, to find
+    the copies of rejected messages.
+
+    With --stack, the command deletes nothing if it can't read a function or worker of another stack, which may need the
+    same payloads.
+
+    Each --id that matches nothing is named on standard error, and under `unmatchedIds` in the JSON. An event that you
+    have already erased still matches while the inbox keeps its row.
+
+    To continue an interrupted run, run the same command again. If you erase during an incident, repeat the command
+    afterward, because messages that are still queued can be dead-lettered later.
+
+    Exits with 0 on success, 1 if something was not deleted, an --id matches nothing, or the search for workers failed,
+    2 if the command can't start, and 130 if interrupted.
+    """
+    with terminal.exit_codes(failed=terminal.WRONG_USE):
+        if not is_name(tenant):
+            raise InvalidSetting(f"--tenant {tenant!r}: must be 1 to 128 letters, digits and . _ -")
+        report = ErasureReport(tenant_id=tenant, dry_run=dry_run)
+        erasure = _prepare(report, identity or [], stack)
+        stores = list(erasure.stores())
+    with (
+        exit_on_sigterm(),
+        terminal.progress(Console(stderr=True), "") as show,
+        suppress(KeyboardInterrupt),  # after an interrupt, still report what was deleted
+    ):
+        for store, numbers in stores:
+            report.deleted[store] += 0
+            try:
+                with expiry_as_aws_error():
+                    for number in numbers:
+                        report.deleted[store] += number
+                        show(f"{store}: {report.deleted[store]}")
+            except (ClaimCheckError, ClientError, BotoCoreError) as error:
+                report.not_deleted.append(f"{store}: {type(error).__name__}: {without_credentials(str(error))}")
+        report.ended_at = terminal.iso(time.time())
+    if report.ended_at is not None:
+        report.unmatched_ids = erasure.ids_not_found()
+        _warn_of_unknown_ids(report.unmatched_ids)
+    report.not_deleted += payloads_left(report)
+    document = {name: value for name, value in vars(report).items() if name != "senders_objects"}
+    objects = []
+    if reveal:
+        objects = [f"s3://{bucket}/{key}" for bucket, key in sorted(report.senders_objects)]
+        document["senders_objects"] = objects
+    terminal.show(
+        terminal.camel_case(document),
+        terminal.table(None, ("location", ">to delete" if dry_run else ">deleted"), report.deleted.items()),
+        *(f"Not deleted: {line}" for line in report.not_deleted),
+        *objects,
+        *(f"Not covered: {line}" for line in report.not_reached),
+        *(["Nothing was deleted. To delete this data, add --go."] if dry_run and report.ended_at else []),
+        as_json=as_json,
+        interruption="" if report.ended_at else interruption_text("erase"),
+    )
+    if report.ended_at is None or report.not_deleted or report.unmatched_ids:
+        raise typer.Exit(terminal.FAILED if report.ended_at else terminal.INTERRUPTED)
+
+
+def _prepare(report: ErasureReport, ids: list[str], stack: str | None) -> Erasure:
+    """Find the functions and workers whose data is to be erased, and report what the search couldn't cover."""
+    inventory = current_inventory()
+    own = every_function(inventory, os.environ, stack=stack)
+    if _is_from_shell(own):
+        report.not_reached.append(
+            "consumers, outboxes, archives, and webhook endpoints that your shell's CLAIM_CHECK_* variables don't "
+            "name. Fix: to search the whole account and Region, unset those variables and start with a dry run"
+        )
+    else:
+        report.not_deleted += _unknown_workers(stack)
+    nested = [] if stack is None else inventory.nested_stacks(stack)
+    report.not_reached += [f"nested stack {name}. Fix: run this command again with --stack {name}" for name in nested]
+    others = _left_out(own, stack)
+    inventory.report_updating_stacks()
+    try:
+        return Erasure(report, ids, own, other_functions=others)
+    except NoDeployment:
+        if not nested:
+            raise
+        raise NoDeployment(
+            f"Stack {stack} has no consumer. Fix: pass one of its nested stacks as --stack: {', '.join(nested)}"
+        ) from None
+
+
+def _warn_of_unknown_ids(ids: list[str]) -> None:
+    for identity in ids:
+        terminal.echo(f"Nothing was found for --id {shlex.quote(identity)}", err=True)
+    if ids:
+        terminal.echo(
+            "Fix: if an event has its own idempotency key, pass that as --id. For an Extended Client's small message, "
+            "the key is `message-` followed by its ID. For a dropped file, pass the event ID "
+            f"that `{suggest('find --id FILE_NAME')}` shows. If an earlier run erased the event, there is nothing "
+            "left to do.",
+            err=True,
+        )
+
+
+def _is_from_shell(own: list[DeployedFunction]) -> bool:
+    return any(function.deployed_name is None for function in own)
+
+
+def _unknown_workers(stack: str | None) -> list[str]:
+    """Return a warning for the report if the lookup of long-running workers fails.
+
+    The erasure may then miss the data of those workers.
+    """
+    try:
+        current_inventory().workers(stack)
+    except WorkersUnknown as error:
+        return [f"the data of workers, if there are any. {error}"]
+    return []
+
+
+def _left_out(own: list[DeployedFunction], stack: str | None) -> list[DeployedFunction] | None:
+    """Return the deployed Lambda functions and workers that are outside ``stack``.
+
+    Without ``stack``, return None, because the whole account is selected. The exception is when the settings come from
+    environment variables: the account isn't searched then, so the result is an empty list.
+    """
+    if stack is not None:
+        inventory = current_inventory()
+        buckets = set[str]().union(*owners_of(own).values())
+        inventory.reject_outdated(lambda other: any(map(other.mentions, buckets)))  # it may need the same payloads
+        return _other_stacks(own)
+    return [] if _is_from_shell(own) else None
+
+
+def _other_stacks(own: list[DeployedFunction]) -> list[DeployedFunction]:
+    """Return the functions and workers of other stacks, or raise if some can't be read."""
+    inventory = current_inventory()
+    stopped = "Nothing was deleted, because another stack may need the same payloads."
+    try:
+        others = [function for function in (*inventory.functions, *inventory.workers()) if function not in own]
+    except WorkersUnknown as error:
+        raise InvalidSetting(f"{stopped} {error}") from None
+    if unknown := unreadable(others):
+        raise InvalidSetting(f"{stopped} {why_unreadable(*unknown)}")
+    return others

@@ -1,0 +1,243 @@
+"""The options and output of ``claim-check find``."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+from rich.console import Console
+from rich.filesize import decimal
+
+from claim_check_ops.discovery.inventory import current_inventory
+from claim_check_ops.operations.events.loads import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
+from claim_check_ops.operations.find.search import MAX_ROWS, search
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.options import Consumer, Function, Tenants, Types, age_or_time
+from claim_check_ops.shell.signals import exit_on_sigterm
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.terminal import counted, iso, wrapped_command
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+    from claim_check_ops.operations.find.results import FoundEvent, SearchResult
+
+_COMMANDS_PER_STATE: Final = 3
+_GAP_KEYS: Final = ("kind", "place", "text", "count", "command")
+_RERUN_FIRST: Final = (
+    "To correct the file of an event that is no longer in the DLQ, first send the event again with `{}` "
+    "or, if the inbox has no copy, as the note beside its state says. Once it's "
+    "back in the DLQ, use `claim-check dlq replace`."
+)
+
+
+def find(
+    *,
+    tenant: Tenants = None,
+    since: Annotated[
+        float | None,
+        typer.Option(
+            parser=age_or_time,
+            metavar="TIME",
+            help="Only events active since this age or time, such as 2h, 3d, or 2026-07-06T10:00Z. Default: all.",
+        ),
+    ] = None,
+    before: Annotated[
+        float | None,
+        typer.Option(parser=age_or_time, metavar="TIME", help="Only events that arrived before this age or time."),
+    ] = None,
+    event_type: Types = None,
+    identity: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--id",
+            help="Event ID, idempotency key, SQS message ID, or a dropped file's name, key, or address. Repeatable.",
+        ),
+    ] = None,
+    reveal: Annotated[bool, typer.Option("--reveal", help="Print the object keys of dropped files.")] = False,
+    limit: Annotated[int, typer.Option(min=1, help="Maximum number of lines. Unfinished events have priority.")] = 50,
+    max_rows: Annotated[
+        int, typer.Option(min=1, help="Maximum number of rows to read from each table, or keys from each S3 prefix.")
+    ] = MAX_ROWS,
+    consumer: Consumer = None,
+    function: Function = None,
+    as_json: terminal.AsJson = False,
+) -> None:
+    """Find events in all consumers, outboxes, and dead-letter queues, including completed events.
+
+    Prints one line for each event in each consumer or outbox, oldest first, with the time of its last change, its
+    type, size, state, and domainRef. The totals count every match, even beyond --limit. After the list, it suggests
+    commands for unfinished events, and names anything that wasn't searched but could change the result.
+
+    Files in a load_from location that the consumer never received are listed too. To look up a file, pass its name, its
+    full key, or `s3://BUCKET/KEY` as --id. Case matters. Such a lookup searches the whole bucket, and is the only way
+    to list a file that is OVERWRITTEN, TOO_OLD, or outside every load_from prefix. With --consumer, a file in another
+    consumer's location is listed as IGNORED.
+
+    Each search scans the inbox and outbox tables, because the DynamoDB tables have no index by tenant or time. You pay
+    for the rows read, and --since doesn't reduce their number. Unfinished events are read before the scan, so that
+    --max-rows cuts off finished events first. If you pass both --tenant and --id, those rows are also read before the
+    scan.
+
+    A search has these limitations:
+
+    - Messages that wait in a consumer's queue are counted, but not read.
+    - Only 1,000 messages are read from each dead-letter queue, as `dlq list` does, and only ten from each FIFO group.
+    - domainRef is `(unknown)` for events in progress, and for sent outbox rows that no consumer has completed. It's
+      also unknown for a completed event if the inbox didn't store its message, such as with `keep_messages=False`.
+    - S3 ingest notifications aren't listed, and neither are direct uploads that were never completed.
+    - Erased events can't be found by tenant.
+
+    With --json, the `complete` field distinguishes an incomplete search from one that matched nothing, and
+    `notSearched` lists everything that the search didn't cover.
+
+    Exits with 0 if events were found, 1 if none were or the search is incomplete, and 2 on a usage error.
+    """
+    if since is not None and since >= min(time.time(), time.time() if before is None else before):
+        raise typer.BadParameter(
+            "must be in the past, and earlier than --before. A time without an offset is in UTC", param_hint="--since"
+        )
+    with terminal.exit_codes(), exit_on_sigterm(), terminal.progress(Console(stderr=True), "") as progress:
+        result = search(
+            current_inventory(),
+            os.environ,
+            tenants=tenant or (),
+            ids=identity or (),
+            types=event_type or (),
+            since=since,
+            before=before,
+            consumer=consumer,
+            function=function,
+            max_rows=max_rows,
+            on_progress=progress,
+        )
+    most_urgent = sorted(result.events, key=lambda event: event.finished)[:limit]
+    shown = sorted(most_urgent, key=lambda event: event.time)
+    document = {
+        "matching": len(result.events),
+        "complete": result.complete,
+        "events": [_document(event, reveal=reveal) for event in shown],
+        "searched": list(result.searched),
+        "notSearched": [{key: getattr(gap, key) for key in _GAP_KEYS} for gap in result.gaps],
+        "otherTenants": list(result.other_tenants),
+    }
+    listing = _listing(shown, reveal=reveal) if shown else []
+    lines = [*_summary(result, shown, reveal=reveal), *_next_steps(result.events), *_gaps(result)]
+    terminal.show(document, *listing, *lines, as_json=as_json)
+    if not result.events or not result.complete:
+        raise typer.Exit(terminal.FAILED)
+
+
+def _document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
+    values = {name: value for name, value in asdict(event).items() if name != "once_per_name"}
+    return terminal.camel_case(values) | {
+        "time": iso(event.time),
+        "firstSeenAt": iso(event.first_seen_at),
+        "file": event.file if reveal else None,
+    }
+
+
+def _listing(events: Sequence[FoundEvent], *, reveal: bool) -> Sequence[Table | str]:
+    """Format events as a table or, if the table is too wide, as one line per event.
+
+    Other commands fall back to one line per value, but here that layout would fill the screen after five events.
+    """
+    columns: dict[str, list[object]] = {
+        "!time": [iso(event.time) for event in events],
+        "where": [event.place for event in events],
+        "tenant": [event.tenant_id for event in events],
+        "type": [event.event_type for event in events],
+        ">size": [None if event.size is None else decimal(event.size) for event in events],
+        "state": [_state(event) for event in events],
+        "!event": [event.event_id or event.dlq_message_id or event.sqs_message_id for event in events],
+        "domainRef": [_domain_ref(event) for event in events],
+    }
+    if reveal:
+        columns["!file"] = [event.file for event in events]
+    rows = list(zip(*columns.values(), strict=True))
+    table = terminal.table(None, columns, rows)
+    if Console(width=terminal.columns() + 1).measure(table).maximum <= terminal.columns():
+        return [table]
+    return [*("  ".join(str(value) for value in row if value) for row in rows), ""]
+
+
+def _state(event: FoundEvent) -> str:
+    details = [detail for detail in (event.reason, event.note) if detail]
+    if event.committed_items:
+        details.append(f"{counted(event.committed_items, 'item')} committed")
+    return f"{event.state} ({', '.join(details)})" if details else event.state
+
+
+def _domain_ref(event: FoundEvent) -> str:
+    if event.domain_ref is None:
+        return "" if event.file else "(unknown)"
+    return " ".join(f"{name}={value}" for name, value in event.domain_ref.items())
+
+
+def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool) -> Iterator[str]:
+    places = ", ".join(result.searched) or "any consumer or outbox"
+    if result.events:
+        states = Counter(event.state for event in result.events).most_common()
+        totals = ", ".join(f"{count:,} {state}" for state, count in states)
+        found_in = ", ".join(dict.fromkeys(event.place for event in result.events))
+        yield f"{counted(len(result.events), 'match', 'matches')} in {found_in}: {totals}."
+    elif result.complete:
+        yield f"No matching event is recorded in {places}."
+    if not result.complete:
+        yield "The search is incomplete: events may exist that are not listed. See below."
+    if len(shown) < len(result.events):
+        yield f"Showing {len(shown):,}, unfinished and recent ones first. To see more, raise --limit."
+    yield from partial_loads(result.events)
+    if not reveal and any(event.file for event in shown):
+        yield "To see the names of files, add --reveal."
+    if result.other_tenants:
+        yield f"Check the spelling of the tenant. Known tenants include {', '.join(result.other_tenants)}."
+
+
+def partial_loads(events: Sequence[FoundEvent]) -> Iterator[str]:
+    """Yield advice for partly loaded events.
+
+    The advice depends on whether uploading the file again resumes the same event or starts a new event.
+    """
+    for by_name, warning, remedy in ((False, SENT_AGAIN, LOADED_TWICE), (True, OTHER_NAME, UPLOAD_AGAIN)):
+        if partial := [event for event in events if event.committed_items and event.once_per_name == by_name]:
+            is_in_dlq = any(event.state == "DEAD_LETTERED" and not event.has_left_dlq for event in partial)
+            advice = remedy if is_in_dlq else warning
+            if any(event.has_left_dlq for event in partial):
+                advice += f" {_RERUN_FIRST.format(suggest('inbox rerun --id ID --go'))}"
+            subject = "file" if by_name else "event"
+            count = counted(len(partial), f"{subject} is", f"{subject}s are")
+            yield f"{count} partly loaded, with items committed. {advice}"
+
+
+def _next_steps(events: Sequence[FoundEvent]) -> Iterator[str]:
+    commands = defaultdict[tuple[str, str], list[str]](list)
+    for event in events:
+        if event.command is not None:
+            commands[event.place, event.state].append(event.command)
+    if commands:
+        yield from ("", "Next:")
+    for (place, state), suggested in commands.items():
+        different = list(dict.fromkeys(suggested))
+        newest = f" (showing the newest {_COMMANDS_PER_STATE})" if len(different) > _COMMANDS_PER_STATE else ""
+        yield f"  {place}: {len(suggested):,} {state}{newest}"
+        for command in different[:_COMMANDS_PER_STATE]:
+            yield from wrapped_command(command, indent=4)
+
+
+def _gaps(result: SearchResult) -> Iterator[str]:
+    places = defaultdict[tuple[str, str | None], list[str]](list)
+    for gap in result.caveats:
+        advice = " Fix: raise --max-rows." if gap.kind == "cut" and gap.command is None else ""
+        places[gap.text + advice, gap.command].append(gap.place)
+    if places:
+        yield from ("", "Not searched:")
+    for (text, command), names in places.items():
+        yield from terminal.wrapped(f"{', '.join(names)}: {text}".removeprefix(": "), indent=2)
+        if command is not None:
+            yield from wrapped_command(command, indent=4)

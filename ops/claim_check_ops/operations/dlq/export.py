@@ -1,0 +1,249 @@
+"""Writes a dead-lettered message and its payload to a new private folder."""
+
+from __future__ import annotations
+
+import math
+import os
+import shutil
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO, Final
+
+from claim_check.consume.acceptance import read
+from claim_check.consume.payload_reader import PayloadReader
+from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
+from claim_check.dead_letters.exported import (
+    ENVELOPE_FILE,
+    MESSAGE_FILE,
+    UNVERIFIED_PAYLOAD_FILE,
+    ExportedChange,
+    ExportedEvent,
+    encode_exported,
+)
+from claim_check.dead_letters.messages import original_message_id
+from claim_check.errors import ClaimCheckError, InvalidEnvelope, InvalidSetting, MissingPayload, PermanentError
+from claim_check.handler.repeats import Repeats
+from claim_check.inbox import SKIPPED
+from claim_check.ingest.applying import Applier
+from claim_check.payloads.download import CHUNK_BYTES
+from claim_check.payloads.payload import verified
+from claim_check.payloads.room import Amount
+from claim_check.payloads.verified_stream import open_stream
+from claim_check.runtime import Deadline
+from claim_check.sharing.permits import Permit, Permits
+from claim_check.spec.limits import S3_MAX_OBJECT_BYTES
+from claim_check.testing.ledger import InMemoryLedger
+from claim_check_ops.operations.dlq.ingests import DeadLetteredNotification
+
+if TYPE_CHECKING:
+    from claim_check.ingest.events import ObjectChange
+    from claim_check.payloads.verified_stream import VerifiedStream
+    from claim_check.settings import ConsumerSettings, IngestSettings
+    from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+
+_INCOMPLETE_FILE: Final = "incomplete"
+"""The temporary name of a payload until it's verified. The file is left behind only if the process is killed."""
+
+
+class NotExported(ClaimCheckError):
+    """The message couldn't be exported, and nothing was written."""
+
+
+class _NotOneChange(PermanentError):
+    """An S3 notification can't be exported.
+
+    Either the notification isn't about exactly one object, or the object has since been replaced or removed.
+    """
+
+    code = "NotOneChange"
+
+
+@dataclass(frozen=True, slots=True)
+class Export:
+    """The result of an export.
+
+    Attributes:
+        payload_file: The name of the payload file in the folder, if one was written.
+        problem: The reason why the payload couldn't be saved, in which case no handler can run on the export.
+    """
+
+    payload_file: str | None
+    problem: str | None
+
+
+def check_new(folder: Path) -> None:
+    """Raise `InvalidSetting` if the path already exists."""
+    if os.path.lexists(folder):
+        raise InvalidSetting(f"{folder} already exists. Fix: name a new folder")
+
+
+def export_message(dlq: DeadLetterQueue, message: DeadLetteredMessage, folder: Path) -> Export:
+    """Write a message and its payload to a new folder.
+
+    A permanent problem with the payload is recorded in the export. After any other error, the folder is removed so that
+    the export can be retried.
+
+    Raises:
+        InvalidSetting: The folder exists.
+        NotExported: The message can't be read, or the folder can't be written.
+        AccessDenied, Unavailable: S3 didn't return the payload.
+    """
+    if isinstance(message.delivery, UnreadableDelivery):
+        raise NotExported(f"{message.refusal}. Fix: download {message.id} from the archive bucket")
+    with _new_folder(folder):
+        with _private_file(folder / MESSAGE_FILE) as file:
+            file.write(encode_archived(ArchivedMessage.of(message.delivery, now=dlq.runtime.now())))
+        exported: ExportedEvent | ExportedChange | None = None
+        payload_file = None
+        problem = None
+        try:
+            if dlq.ingest is not None and isinstance(message, DeadLetteredNotification):
+                exported = _save_object(dlq, dlq.ingest, message, folder)
+            else:
+                exported = _event(dlq.settings, message)
+                _save_payload(dlq, message, exported, folder)
+            payload_file = exported.payload_file
+        except (PermanentError, MissingPayload) as error:
+            problem = f"{error.code}: {error}"
+        with _private_file(folder / ENVELOPE_FILE) as file:
+            file.write(encode_exported(exported, problem=problem))
+    return Export(payload_file, problem)
+
+
+# --- Events of consumers --------------------------------------------------------------------------------------------
+
+
+def _event(settings: ConsumerSettings, message: DeadLetteredMessage) -> ExportedEvent:
+    """Return the event as its handler saw it.
+
+    If the message has no envelope, raise the error with which the consumer would reject the message.
+    """
+    if message.envelope is None or message.inbox_key is None:
+        raise message.refusal or InvalidEnvelope("body: no envelope")
+    attempt = message.attempts or 1
+    row = message.row
+    last_error = None
+    has_failed_before = attempt > 1 or message.delivery.redriven
+    if has_failed_before and row is not None and row.sqs_message_id == original_message_id(message.delivery):
+        last_error = None if row.last_code == SKIPPED else row.last_message
+    return ExportedEvent(
+        envelope=message.envelope,
+        attempt=attempt,
+        effect_token=message.inbox_key,
+        last_error=last_error,
+        bucket=settings.bucket,
+        payload_access=settings.payload_access,
+    )
+
+
+def _save_payload(dlq: DeadLetterQueue, message: DeadLetteredMessage, event: ExportedEvent, folder: Path) -> None:
+    """Download a payload as its consumer would, but without the limits on event version, age, size, or media type."""
+    settings = replace(
+        dlq.settings,
+        event_types={},
+        inbox_ttl_seconds=sys.maxsize,
+        content_types=(),
+        max_payload_bytes=S3_MAX_OBJECT_BYTES,
+        payload_access="stream",
+    )
+    if message.refusal is not None:
+        # If the message was rejected for its version or age, its claim hasn't been checked yet.
+        error = read(message.delivery, settings, dlq.runtime).error
+        if error is not None:
+            raise error
+    name = event.payload_file
+    if name is None:
+        return
+    reader = PayloadReader(settings, lambda _: dlq.objects, dlq.runtime)
+    permit = _permit(dlq, settings)
+
+    def save() -> None:
+        payload = reader.open(event.envelope, permit)
+        if payload is not None:
+            with verified(payload):
+                _save(open_stream(payload), folder / name)
+
+    Repeats(permit.turn, dlq.runtime, {}).of_handler(save, permit)
+
+
+# --- Notifications of ingests ---------------------------------------------------------------------------------------
+
+
+def _save_object(
+    dlq: DeadLetterQueue, ingest: IngestSettings, message: DeadLetteredNotification, folder: Path
+) -> ExportedChange:
+    """Download the S3 object that a dead-lettered notification refers to, and save it in ``folder``.
+
+    The notification is processed by the same code that `S3Ingest` uses, but with an empty in-memory ledger and stand-in
+    handlers. The stand-in put handler writes the object's content to a file. For a deletion, no content is saved.
+    """
+    if message.refusal is not None:
+        raise message.refusal
+    if len(message.events) != 1:
+        raise _NotOneChange(f"the notification is about {len(message.events)} objects, and an export needs exactly one")
+    changes = []
+
+    def apply_put(change: ObjectChange, stream: VerifiedStream | None, _transaction: object) -> None:
+        if stream is not None:
+            _save(stream, folder / UNVERIFIED_PAYLOAD_FILE)
+        changes.append(ExportedChange(change=change, has_content=stream is not None))
+
+    def apply_delete(change: ObjectChange, _transaction: object) -> None:
+        changes.append(ExportedChange(change=change, has_content=False))
+
+    settings = replace(ingest, max_object_bytes=S3_MAX_OBJECT_BYTES)
+    applier = Applier(
+        apply_put, apply_delete, settings=settings, ledger=InMemoryLedger(), objects=dlq.objects, runtime=dlq.runtime
+    )
+    applier.apply(message.events[0], _permit(dlq, settings))
+    if not changes:
+        raise _NotOneChange("the object has since been replaced or removed, so the ingest would skip this message")
+    return changes[0]
+
+
+def _permit(dlq: DeadLetterQueue, settings: ConsumerSettings | IngestSettings) -> Permit:
+    """Return the `Permit` (a memory reservation and a deadline) that is required to read a payload.
+
+    This permit reserves nothing and has no deadline, because an export only streams the payload to disk.
+    """
+    return Permit(Permits(settings), Deadline(dlq.runtime, math.inf), Amount())
+
+
+# --- Files ----------------------------------------------------------------------------------------------------------
+
+
+@contextmanager
+def _new_folder(folder: Path) -> Iterator[None]:
+    """Create a folder that only its owner can access and that Git ignores, and remove it if the block fails."""
+    try:
+        folder.parent.mkdir(parents=True, exist_ok=True)
+        check_new(folder)
+        folder.mkdir(mode=0o700)
+        try:
+            with _private_file(folder / ".gitignore") as file:
+                file.write(b"*\n")
+            yield
+        except BaseException:
+            shutil.rmtree(folder, ignore_errors=True)
+            raise
+    except OSError as error:
+        raise NotExported(f"{folder}: {error.strerror}. Fix: name a new folder in a writable location") from error
+
+
+def _private_file(path: Path) -> BinaryIO:
+    return open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600))
+
+
+def _save(stream: VerifiedStream, path: Path) -> None:
+    """Copy a payload to a file, which gets its final name only after the whole payload has been read and verified."""
+    incomplete = path.with_name(_INCOMPLETE_FILE)
+    try:
+        with _private_file(incomplete) as file:
+            shutil.copyfileobj(stream, file, CHUNK_BYTES)
+        incomplete.rename(path)
+    finally:
+        incomplete.unlink(missing_ok=True)

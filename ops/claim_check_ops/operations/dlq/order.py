@@ -1,0 +1,196 @@
+"""Works out how a redrive affects the order of FIFO message groups."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import replace
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from botocore.exceptions import ClientError
+
+from claim_check.errors import ClaimCheckError
+from claim_check.inbox.kept_messages import has_message
+from claim_check.inbox.rows import InboxRow, is_dead_letter
+from claim_check.messages.delivery import is_fifo, queue_name
+from claim_check_ops.operations.events.lookup import MAX_ROWS
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.terminal import counted
+
+if TYPE_CHECKING:
+    from collections.abc import Container, Iterable, Sequence
+
+    from claim_check_ops.operations.dlq.planner import Planned
+    from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+
+GROUP_WAITS: Final = ("GroupWaits", "an earlier message in its group was not sent")
+OVERTAKES_DEAD_LETTERS: Final = "An event that you send overtakes earlier ones of its group that stay dead-lettered."
+
+
+def with_waiting_groups(planned: Iterable[Planned], *, fifo: bool) -> list[Planned]:
+    """Update a redrive plan so that it doesn't send messages whose FIFO group is blocked by an earlier message.
+
+    The action of those messages changes from ``send`` to ``stay``, which leaves them dead-lettered. This makes the plan
+    match the real redrive, which doesn't send them either.
+    """
+    code, text = GROUP_WAITS
+    blocked = set[str | None]()
+    steps = []
+    for step in planned:
+        group = step.message.delivery.group_id
+        must_wait = step.action == "send" and group in blocked
+        steps.append(replace(step, action="stay", code=code, text=text) if must_wait else step)
+        if fifo and step.blocks_group:
+            blocked.add(group)
+    return steps
+
+
+def can_lose_order(dlq: DeadLetterQueue) -> bool:
+    """Return whether events can overtake a failed one of their FIFO group. Without a DLQ, it blocks the group."""
+    return is_fifo(dlq.url) and not dlq.is_missing
+
+
+class Place(NamedTuple):
+    """What decides a dead-lettered message's place in its FIFO group.
+
+    ``retry_for`` restarts a row's ``first_seen_at`` when a redriven message fails. With that setting, such a message is
+    assumed to be the earliest of its group, as a canary is.
+
+    Attributes:
+        event: Identifies the event, which can have several messages.
+        first_seen_at: When the consumer first received the event, or 0 if that's unknown.
+        is_displaced: Whether only that time tells its place, as when a redriven message failed again and so moved to
+            the end of its group.
+    """
+
+    id: str
+    event: str
+    group: str | None
+    first_seen_at: float
+    is_displaced: bool
+    is_obsolete: bool
+
+    @classmethod
+    def of(cls, message: DeadLetteredMessage, *, retry_for: float | None) -> Place:
+        """Return a message's place."""
+        group = message.delivery.group_id
+        is_obsolete = _is_obsolete(message)
+        if message.row is None or message.is_conflict:
+            return cls(message.id, message.id, group, 0.0, is_displaced=False, is_obsolete=is_obsolete)
+        was_redriven = bool(message.delivery.redrive_round)
+        seen = 0.0 if was_redriven and retry_for else message.row.first_seen_at
+        return cls(message.id, message.row.key, group, seen, is_displaced=was_redriven, is_obsolete=is_obsolete)
+
+    @classmethod
+    def of_row(cls, row: InboxRow, *, retry_for: float | None) -> Place:
+        """Return the place of a dead-lettered event whose message wasn't read."""
+        seen = 0.0 if row.redriven and retry_for else row.first_seen_at
+        return cls(row.key, row.key, row.group_id, seen, is_displaced=True, is_obsolete=False)
+
+
+def unread_places(dlq: DeadLetterQueue, read: Sequence[Place]) -> list[Place]:
+    """Find the consumer's other dead letters in its inbox, such as a failed canary at the end of a long group."""
+    events = {place.event for place in read}
+    try:
+        rows = islice(dlq.inbox.open_rows(dlq.settings.consumer, state="DEAD_LETTERED"), MAX_ROWS)
+        unread = (row for row in rows if is_dead_letter(row) and row.key not in events)
+        return [Place.of_row(row, retry_for=dlq.settings.retry_for_seconds) for row in unread]
+    except (ClaimCheckError, ClientError):  # permission to search the inbox is optional
+        return []
+
+
+def overtaking(places: Sequence[Place], sent: Container[str], failed: Container[str] = ()) -> list[str]:
+    """Return the IDs of the sent messages that overtake an earlier event of their group.
+
+    ``places`` must be in queue order, which is the order in which they're sent.
+    """
+    positions = {place.id: position for position, place in enumerate(places)}
+    latest_position = defaultdict[str | None, int](int)
+    groups_with_gap = set[str | None]()
+    ahead = set[str]()
+    for place in _in_original_order(_one_for_each_event(places, sent)):
+        if place.id in failed or not (place.id in sent or place.is_obsolete):
+            groups_with_gap.add(place.group)
+        elif place.id not in sent:
+            continue
+        elif place.group in groups_with_gap or positions[place.id] < latest_position[place.group]:
+            ahead.add(place.id)
+        else:
+            latest_position[place.group] = positions[place.id]
+    return [place.id for place in places if place.id in ahead]
+
+
+def _one_for_each_event(places: Sequence[Place], sent: Container[str]) -> list[Place]:
+    """Leave out the duplicates of each sent event, because only its first message takes effect."""
+    first_sent = {place.event: place for place in reversed(places) if place.id in sent}
+    return [place for place in places if first_sent.get(place.event, place) is place]
+
+
+def _in_original_order(places: Sequence[Place]) -> list[Place]:
+    """Move each displaced message back to where it was. The others keep their order, whatever their times."""
+    newest = defaultdict[str | None, float](float)
+    times = {}
+    for place in places:
+        newest[place.group] = max(newest[place.group], place.first_seen_at)
+        times[place.id] = place.first_seen_at if place.is_displaced else newest[place.group]
+    return sorted(places, key=lambda place: times[place.id])
+
+
+def out_of_order(
+    messages: Iterable[DeadLetteredMessage], planned: Sequence[Planned], *, retry_for: float | None = None
+) -> list[str]:
+    """Return the IDs of the messages that a plan would send out of order.
+
+    ``messages`` must be every message that was read, whether selected or not, in queue order.
+    """
+    to_send = [step for step in with_waiting_groups(planned, fifo=True) if step.action == "send"]
+    sent = {step.message.id for step in to_send if step.destination is not None and step.destination.fifo}
+    return overtaking([Place.of(message, retry_for=retry_for) for message in messages], sent) if sent else []
+
+
+def how_to_keep_order(step: Planned, dlq: DeadLetterQueue, *, with_go: bool) -> str:
+    """Return sentences to append to a canary's failure, about sending it ahead of its FIFO group, if it has one.
+
+    SQS returns only a group's first ten messages, so the advice prefers the copy in the inbox.
+    """
+    canary = step.message
+    settings = dlq.settings
+    is_own = step.destination is not None and step.destination.name == queue_name(settings.queue_url)
+    if not (can_lose_order(dlq) and is_own and canary.event_id and canary.known_tenant):
+        return ""
+    lacks_copy = canary.row is not None and is_dead_letter(canary.row) and not has_message(canary.row)
+    verb = "inbox rerun"
+    caveat = ""
+    if lacks_copy or not settings.keep_messages:
+        verb = "dlq redrive"
+        caveat = ". If ten or more of its group are ahead of it, SQS won't return it, so publish it again instead"
+    command = suggest(verb, id=canary.event_id, tenant=canary.known_tenant, consumer=settings.service, go=with_go)
+    return (
+        ". If it is dead-lettered again, it moves to the end of its FIFO group. To keep the order, send it with "
+        f"`{command}` before you continue, but after any earlier canary of that group{caveat}"
+    )
+
+
+def order_warning(ahead: Sequence[str]) -> str:
+    """Return a warning about the messages that `out_of_order` found, or an empty string if there are none."""
+    if not ahead:
+        return ""
+    return (
+        f"{counted(len(ahead), 'message')} would be processed out of order, because earlier messages in the same FIFO "
+        "group stay dead-lettered, or failed again and moved to its end. To keep the order, correct every cause, and "
+        "redrive the whole group together, without filters such as --reason. Before that, send any message that "
+        "failed again, with --id."
+    )
+
+
+def overwrite_warning(dlq: DeadLetterQueue, planned: Iterable[Planned]) -> str:
+    """Return a warning that FIFO messages don't get their places back, or an empty string if the plan sends none."""
+    queues = (step.destination for step in planned if step.action == "send")
+    if dlq.ingest is None and any(queue and queue.fifo for queue in queues):  # an ingest ignores outdated notifications
+        return "Each message joins the end of its FIFO group, so it can overwrite what later events have written."
+    return ""
+
+
+def _is_obsolete(message: DeadLetteredMessage) -> bool:
+    return message.replaced or (message.row is not None and message.row.state == "COMPLETED")

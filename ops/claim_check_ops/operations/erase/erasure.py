@@ -1,0 +1,389 @@
+"""Deletes a tenant's data from inboxes, outboxes, dead-letter queues, S3 buckets, and webhook endpoint tables."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import chain, islice, product
+from typing import Any, Final, TypeAlias, TypeVar, get_args
+from urllib.parse import urlsplit
+
+from claim_check.aws.session import shared
+from claim_check.aws.wiring import inbox_table, outbox_table
+from claim_check.dynamodb.inbox import DynamoDbInbox
+from claim_check.inbox import Inbox, InboxRow
+from claim_check.inbox.rows import event_key, is_erased, is_rejection, unknown_state_of
+from claim_check.outbox.rows import OutboxRow, OutboxStore
+from claim_check.publish.parallel import ParallelCalls
+from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, WebhookSettings
+from claim_check.spec.object_keys import key_hash, parse_object_key, tenant_prefix
+from claim_check.spec.tables import OutboxState, is_database_url
+from claim_check.states.lookup import idempotency_keys
+from claim_check.webhooks import delivery_id
+from claim_check.webhooks.table import DynamoDbEndpoints
+from claim_check_ops.discovery.deployments import CHECK_ACCOUNT, settings_of
+from claim_check_ops.discovery.inventory import DeployedFunction, NoDeployment, unreadable, why_unreadable
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.erase.messages import erase_messages
+from claim_check_ops.operations.erase.others import Kind, Owner, needed_payloads, owners_of
+from claim_check_ops.operations.erase.rejected import rejected_rows
+from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.erase.senders import note_payload, senders_locations
+from claim_check_ops.operations.events.lookup import EventIds
+from claim_check_ops.operations.events.originals import object_of_row
+from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.shell import aws, terminal
+from claim_check_ops.shell.account_label import name_account
+
+_BATCH: Final = 100
+_PREFIXES_PER_PAGE: Final = 50
+_READ_UNIT_BYTES: Final = 8192
+
+_Item = TypeVar("_Item")
+_Row = TypeVar("_Row", InboxRow, OutboxRow)
+
+Store: TypeAlias = tuple[str, Iterator[int]]
+"""A store's name, and an iterator that deletes one batch on each step and yields the number of items in it."""
+
+
+class Erasure:
+    """Deletes a tenant's data from the stores that the given Lambda functions and workers use.
+
+    The erasure covers either all of the tenant's events or only those with the given IDs. A dry run only counts the
+    items.
+    """
+
+    def __init__(
+        self,
+        report: ErasureReport,
+        ids: Sequence[str],
+        functions: Sequence[DeployedFunction],
+        *,
+        other_functions: Sequence[DeployedFunction] | None,
+    ) -> None:
+        """Find the consumers and outboxes of the given functions.
+
+        ``other_functions`` are the known functions that the operator left out, or None if all are selected.
+
+        Raises:
+            NoDeployment: None of the functions is a consumer, or is `unreadable` and so might be one.
+        """
+        self._report = report
+        self._functions = functions
+        self._selection = Selection(tenants=[report.tenant_id], ids=ids)
+        self._ids = {identity: [identity] for identity in ids}  # `_webhooks` adds the IDs of each event's deliveries
+        self._found_hashes: set[str] = set()
+        self._consumers = settings_of(ConsumerSettings, functions)
+        self._unreadable = unreadable(functions)
+        if not self._consumers and not self._unreadable:
+            raise NoDeployment(f"No consumer is deployed in {aws.location()}. Fix: {CHECK_ACCOUNT}")
+        name_account(*(one.queue_url for one in self._consumers))
+        self._owners = owners_of(functions)
+        self._others = owners_of(other_functions or ())
+        for owner in self._owners:
+            self._others.pop(owner, None)
+        self._left_to_others = report.not_deleted if other_functions is None else report.not_reached
+        report.not_deleted += [f"any data of {one.name}. {why_unreadable(one)}" for one in self._unreadable]
+        report.not_reached += senders_locations(self._consumers, report.tenant_id)
+        report.not_reached += _archives_across_stacks(functions, other_functions or ())
+
+    def stores(self) -> Iterator[Store]:
+        """Yield the stores that the functions use, in the order in which their data must be deleted."""
+        yield from self._webhooks()
+        self._report.event_hashes = sorted(self._selection.event_ids.hashes)
+        if not self._consumers:  # a producer's or an outbox's data is erased only together with a consumer's
+            return
+        if not self._selection.ids:
+            self._announce_scans()
+        for table in self._tables("outbox"):
+            yield f"outbox {urlsplit(table).path}", self._outbox(table)
+        for table in self._tables("inbox"):
+            yield f"inbox {urlsplit(table).path}", self._inbox(table)
+        blocking = {(one.inbox_table, one.consumer): one for one in self._consumers if one.dlq_url is None}
+        for consumer in blocking.values():
+            yield f"rejected messages of {consumer.consumer}", self._rejected(consumer)
+        yield from self._dead_letters()
+        buckets = {producer.bucket for producer in settings_of(ProducerSettings, self._functions)}
+        for bucket in sorted(buckets.union(*self._owners.values())):  # last, as messages need their payloads
+            yield f"payloads in {bucket}", self._payloads(bucket)
+            yield f"unfinished uploads to {bucket}", self._uploads(bucket)
+
+    def ids_not_found(self) -> list[str]:
+        """Return the IDs that matched nothing in the stores that have been read."""
+        if self._unreadable:  # their stores may have any of the events
+            return []
+        return [given for given, ids in self._ids.items() if EventIds(ids).hashes.isdisjoint(self._found_hashes)]
+
+    def _note_row_key(self, key: str) -> None:
+        if self._ids:
+            self._found_hashes.add(key.rpartition("#")[2])
+
+    def _select_object(self, key: str) -> bool:
+        """Return whether the S3 object with this key is to be erased.
+
+        If so, remember the hash of its event ID, so that the ID isn't later reported as matching nothing.
+        """
+        if not self._selection.has_object(key):
+            return False
+        if self._ids and (parts := parse_object_key(key)):
+            self._found_hashes.add(parts.id_hash)
+        return True
+
+    def _webhooks(self) -> Iterator[Store]:
+        """Yield the stores that hold the tenant's webhook endpoints.
+
+        If the operator named events with ``--id``, the endpoints are kept and nothing is yielded. Instead, the webhook
+        deliveries of those events are added to the IDs to erase.
+        """
+        tenant = self._report.tenant_id
+        for table in {webhooks.table for webhooks in settings_of(WebhookSettings, self._functions)}:
+            endpoints = DynamoDbEndpoints(shared().dynamodb, table)
+            names = sorted(endpoints.ids(tenant))
+            if self._ids:
+                for given, ids in self._ids.items():
+                    ids.extend(delivery_id(key, name) for key in idempotency_keys(given) for name in names)
+                self._selection = replace(self._selection, ids=list(chain.from_iterable(self._ids.values())))
+            else:
+                yield f"endpoints in {table}", self._each(names, partial(endpoints.erase, tenant))
+
+    # --- Rows -------------------------------------------------------------------------------------------------------
+
+    def _tables(self, kind: Kind) -> list[str]:
+        return sorted({owner.table for owner in self._owners if owner.kind == kind})
+
+    def _announce_scans(self) -> None:
+        names = {owner.table for owner in self._owners if not is_database_url(owner.table)}
+        tables = [shared().dynamodb.describe_table(TableName=name)["Table"] for name in names]
+        units = sum(table["TableSizeBytes"] for table in tables) // _READ_UNIT_BYTES
+        terminal.echo(
+            f"Scanning {terminal.counted(len(tables), 'DynamoDB table')} (read request units: {units:,})", err=True
+        )
+
+    def _selection_in(self, kind: Kind, table: str) -> Selection:
+        names = [owner.name for owner in self._owners if (owner.kind, owner.table) == (kind, table)]
+        return replace(self._selection, consumers=names)
+
+    def _outbox(self, table: str) -> Iterator[int]:
+        store = outbox_table(table)
+        selection = self._selection_in("outbox", table)
+        rows = self._candidates(selection, store.rows, store.tenant_rows)
+        if selection.ids:
+            rows = {row.key: row for row in chain(rows, self._unsent_rows(store))}.values()
+        own = self._own_rows(rows, selection, "outbox", table) if store.shared else self._staged(rows, selection, table)
+        yield from self._each((row.key for row in own), store.delete)
+
+    def _unsent_rows(self, store: OutboxStore) -> Iterator[OutboxRow]:
+        """Yield the selected events' unsent rows, whose keys may not begin with a current destination's name."""
+        for row in chain(store.open_rows("PENDING"), store.open_rows("FAILED")):
+            if self._selection.has_key(row.key):
+                self._note_row_key(row.key)
+                yield row
+
+    def _staged(self, rows: Iterable[OutboxRow], selection: Selection, table: str) -> Iterator[OutboxRow]:
+        """Yield an outbox's own rows. Report the rest, which may be the application's items."""
+        unknown = []
+        for row in rows:
+            if _owner_of(row) in selection.consumers or _is_whole(row):
+                yield row
+            else:
+                unknown.append(row.key)
+        if unknown:
+            self._report.not_deleted.append(
+                f"{terminal.counted(len(unknown), 'item')} in {table} can't be identified as outbox rows, such as "
+                f"{unknown[0]}. Fix: check them, and delete the tenant's data yourself. They may be your "
+                "application's own items"
+            )
+
+    def _inbox(self, table: str) -> Iterator[int]:
+        store = inbox_table(table)
+        selection = self._selection_in("inbox", table)
+        outbox_keys: list[str] = []
+        by_tenant = store.tenant_rows
+        if isinstance(store, DynamoDbInbox) and table not in self._tables("outbox"):
+            by_tenant = partial(store.tenant_rows, _on_outbox_row=outbox_keys.append)
+        rows = self._candidates(selection, store.rows, by_tenant)
+        # A consumer stores a message in its row again if the message could outlive the row. No message lives longer
+        # than twice the inbox TTL, so an erased row with that TTL stays empty.
+        seconds = 2 * max(consumer.inbox_ttl_seconds for consumer in self._consumers)
+        inboxes = {name: Inbox(store, consumer=name, ttl_seconds=seconds) for name in selection.consumers}
+        own = self._own_rows((row for row in rows if not is_erased(row)), selection, "inbox", table)
+        rows = self._noting_payloads(self._known_rows(own))
+        yield from self._each(rows, lambda row: inboxes[row.consumer].erase(row))
+        if outbox_keys:
+            self._left_to_others.append(
+                f"{terminal.counted(len(outbox_keys), 'outbox row')} in {table}, such as {outbox_keys[0]}. Fix: if "
+                "you passed --stack or set CLAIM_CHECK_* variables, start with a dry run without them. Otherwise, no "
+                "deployed outbox uses this table, so delete the tenant's outbox items yourself"
+            )
+
+    def _rejected(self, settings: ConsumerSettings) -> Iterator[int]:
+        store = inbox_table(settings.inbox_table)
+        inbox = Inbox(store, consumer=settings.consumer, ttl_seconds=2 * settings.inbox_ttl_seconds)
+        rows = list(rejected_rows(store, settings, self._selection, self._report))
+        for row in rows:
+            self._note_row_key(event_key(row))
+        yield from self._each(rows, inbox.erase)
+
+    def _noting_payloads(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:
+        for row in rows:
+            note_payload(self._report, self._consumers, *object_of_row(row))
+            yield row
+
+    def _known_rows(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:
+        """Yield the rows whose state this version of the CLI recognizes, and report the other rows as not deleted."""
+        for row in rows:
+            if error := unknown_state_of(row):
+                self._report.not_deleted.append(f"{row.key}: {error}")
+            else:
+                yield row
+
+    def _candidates(
+        self,
+        selection: Selection,
+        by_keys: Callable[[Sequence[str]], Mapping[str, _Row]],
+        by_tenant: Callable[[str], Iterable[_Row]],
+    ) -> Iterable[_Row]:
+        """Return the rows of the selected events or, without ``--id``, all of the tenant's rows."""
+        if selection.ids:
+            rows = by_keys(selection.event_ids.row_keys(selection.consumers, selection.tenants))
+            for key in rows:
+                self._note_row_key(key)
+            return rows.values()
+        return by_tenant(self._report.tenant_id)
+
+    def _own_rows(self, rows: Iterable[_Row], selection: Selection, kind: Kind, table: str) -> Iterator[_Row]:
+        """Yield the rows that belong to the consumers and outboxes selected for this erasure.
+
+        The table can also hold rows of consumers and outboxes that weren't selected. Those rows are counted in the
+        report. Their payload buckets are recorded too, so that the erasure doesn't delete payloads that those rows
+        still need.
+        """
+        left = Counter[Owner]()
+        for row in rows:
+            owner = Owner(kind, table, _owner_of(row))
+            if owner.name in selection.consumers:
+                yield row
+                continue
+            left[owner] += 1
+            if row.payload_bucket is not None:
+                self._others[owner].add(row.payload_bucket)
+        self._left_to_others += [
+            f"{terminal.counted(count, f'{owner.kind} row')} of {owner.name} in {urlsplit(table).path}. "
+            f"Fix: run this command again with the --stack or the environment variables of {owner.name}"
+            for owner, count in sorted(left.items())
+        ]
+
+    # --- Messages and objects ---------------------------------------------------------------------------------------
+
+    def _dead_letters(self) -> Iterator[Store]:
+        jobs = settings_of(DeadLetterSettings, self._functions)
+        archives = {job.dlq_url: job.archive_bucket for job in jobs if job.archive_bucket}
+        by_dlq = defaultdict[str, dict[str, ConsumerSettings]](dict)
+        for consumer in self._consumers:
+            if consumer.dlq_url:
+                by_dlq[consumer.dlq_url][consumer.queue_url] = consumer
+        for url, consumers in by_dlq.items():
+            dlqs = [DeadLetterQueue.of(consumer, archive_bucket=archives.get(url)) for consumer in consumers.values()]
+            names = " and ".join(consumer.consumer for consumer in consumers.values())
+            numbers = erase_messages(
+                dlqs, self._selection, self._report, left_to_others=self._left_to_others, on_found=self._note_row_key
+            )
+            yield f"dead-lettered messages of {names}{', with archive' if url in archives else ''}", numbers
+
+    def _payloads(self, bucket: str) -> Iterator[int]:
+        """Delete every version and delete marker of the selected payloads, and yield the count for each page."""
+        s3 = shared().s3
+        pages = partial(s3.get_paginator("list_object_versions").paginate, Bucket=bucket)
+        kept = Counter[str]()
+        for page in chain.from_iterable(pages(Prefix=prefix) for prefix in self._payload_prefixes(bucket)):
+            listed = [*page.get("Versions", []), *page.get("DeleteMarkers", [])]
+            versions = [version for version in listed if self._select_object(version["Key"])]
+            needed = needed_payloads(self._others, bucket, (version["Key"] for version in versions))
+            kept.update(needed.values())
+            objects: Any = [
+                {"Key": version["Key"], "VersionId": version["VersionId"]}
+                for version in versions
+                if version["Key"] not in needed
+            ]
+            errors = []
+            if objects and not self._report.dry_run:
+                errors = s3.delete_objects(Bucket=bucket, Delete={"Objects": objects, "Quiet": True}).get("Errors", [])
+            for error in errors:
+                what = f"object {key_hash(error['Key'])} in {bucket}, version {error.get('VersionId')}"
+                self._report.not_deleted.append(f"{what}: {error['Code']}")
+            yield len(objects) - len(errors)
+        self._report.not_deleted += [
+            f"{terminal.counted(count, 'payload')} in {bucket} that {name} still needs. Fix: erase its data, too"
+            for name, count in sorted(kept.items())
+        ]
+
+    def _payload_prefixes(self, bucket: str) -> list[str]:
+        """Return the prefixes to list. An event's type comes before its ID in a key, so each type has to be tried."""
+        tenant = tenant_prefix(self._report.tenant_id)
+        if not self._ids:
+            return [tenant]
+        pages = partial(shared().s3.get_paginator("list_object_versions").paginate, Bucket=bucket, Prefix=tenant)
+        types = [folder["Prefix"] for page in pages(Delimiter="/") for folder in page.get("CommonPrefixes", [])]
+        prefixes = [f"{folder}{hashed}/" for folder, hashed in product(types, sorted(self._selection.event_ids.hashes))]
+        # With very many IDs, it can be quicker to list everything that a small tenant has.
+        is_small = any(not page["IsTruncated"] for page in islice(pages(), len(prefixes) // _PREFIXES_PER_PAGE))
+        return [tenant] if is_small else prefixes
+
+    def _uploads(self, bucket: str) -> Iterator[int]:
+        s3 = shared().s3
+        prefix = tenant_prefix(self._report.tenant_id)
+        pages = s3.get_paginator("list_multipart_uploads").paginate(Bucket=bucket, Prefix=prefix)
+        uploads = (upload for page in pages for upload in page.get("Uploads", []))
+        selected = (upload for upload in uploads if self._select_object(upload["Key"]))
+        abort = partial(s3.abort_multipart_upload, Bucket=bucket)
+        return self._each(selected, lambda upload: abort(Key=upload["Key"], UploadId=upload["UploadId"]))
+
+    def _each(self, items: Iterable[_Item], delete: Callable[[_Item], object]) -> Iterator[int]:
+        """Delete items concurrently, and yield the size of each batch. A dry run only counts them."""
+        left = iter(items)
+        with ParallelCalls(8) as pool:
+            while batch := list(islice(left, _BATCH)):
+                if not self._report.dry_run:
+                    pool.start(delete, batch, wait=True)()
+                yield len(batch)
+
+
+def _archives_across_stacks(selected: Sequence[DeployedFunction], others: Sequence[DeployedFunction]) -> list[str]:
+    """Return a report line for each archive that is left because only its consumer or only its monitor is selected."""
+    erased = _archives(consumers=selected, monitors=selected)
+    split = _archives(consumers=selected, monitors=others) | _archives(consumers=others, monitors=selected)
+    return [
+        f"the archived messages of {consumer} in {bucket}, because the consumer and its DlqMonitor are in different "
+        "stacks. Fix: run this command without --stack, which covers every stack"
+        for consumer, bucket in sorted(split - erased)
+    ]
+
+
+def _archives(*, consumers: Sequence[DeployedFunction], monitors: Sequence[DeployedFunction]) -> set[tuple[str, str]]:
+    """Return the name and archive bucket of each of these consumers whose messages one of these monitors archives."""
+    pairs = product(settings_of(ConsumerSettings, consumers), settings_of(DeadLetterSettings, monitors))
+    return {
+        (consumer.consumer, monitor.archive_bucket)
+        for consumer, monitor in pairs
+        if monitor.archive_bucket and monitor.dlq_url == consumer.dlq_url
+    }
+
+
+def _is_whole(row: OutboxRow) -> bool:
+    """Return whether a row has everything that staging writes, as the row of a removed destination does."""
+    fields = row.tenant_id, row.event_type, row.message_id, row.fingerprint, row.staged_at
+    return row.destination == _owner_of(row) and row.state in get_args(OutboxState) and all(fields)
+
+
+def _owner_of(row: InboxRow | OutboxRow) -> str:
+    """Return the name of a row's consumer or outbox destination, which is normally the start of its key.
+
+    A rejected message's row is keyed by its SQS message ID instead. And up to version 0.21, a destination that was a
+    string enum appeared in the key as ``Class.MEMBER``.
+    """
+    if isinstance(row, InboxRow):
+        return row.consumer if is_rejection(row) else row.key.partition("#")[0]
+    name = row.key.rsplit("#", 2)[0]
+    return row.destination if row.destination and "." in name else name

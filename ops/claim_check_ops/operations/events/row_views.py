@@ -1,0 +1,112 @@
+"""Formats inbox rows as JSON and as tables."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Any, Final
+
+from rich.filesize import decimal
+
+from claim_check.errors import ConsumeError
+from claim_check.inbox.kept_messages import message_of
+from claim_check.inbox.message_copies import copy_in
+from claim_check.inbox.rows import NEVER, is_overdue, is_paused, unknown_state_of
+from claim_check.messages.envelope_codec import decode
+from claim_check.spec.backoff import DEFAULT_BACKOFF
+from claim_check.spec.object_keys import key_hash
+from claim_check_ops.operations.events.dead_letters import redacted
+from claim_check_ops.operations.events.loads import committed_items, shown_state
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.terminal import iso
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+    from claim_check.inbox import InboxRow
+
+_TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
+_NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
+_LABELS: Final = {
+    "messageId": "event",
+    "state": "state",
+    "lastCode": "reason",
+    "lastMessage": "details",
+    "attempts": "attempts",
+    "redriven": "redrives",
+    "committedItems": "committed items",
+    "nextAttemptBy": "next attempt",
+    "leaseUntil": "lease ends",
+    "tenantId": "tenant",
+    "eventType": "type",
+    "eventVersion": "event version",
+    "groupId": "message group",
+    "payloadBytes": "size",
+    "firstSeenAt": "first seen",
+    "updatedAt": "last change",
+    "expiresAt": "row expires",
+    "consumer": "consumer",
+    "correlationId": "correlation ID",
+    "sqsMessageId": "SQS message",
+    "payloadBucket": "payload bucket",
+    "payloadKeyHash": "payload key hash",
+    "payloadVersion": "payload version",
+    "key": "row key",
+}
+
+
+def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
+    """Return a row as a JSON document, leaving out object keys, content hashes, and lease tokens."""
+    values = asdict(row)
+    times = {name: iso(values[name]) if values[name] else None for name in _TIMES}
+    return {
+        **terminal.camel_case({name: value for name, value in values.items() if name not in _NEVER_SHOWN}),
+        "attempts": row.attempts or row.attempts_spent,
+        "stateIsKnown": unknown_state_of(row) is None,
+        "overdue": is_overdue(row, now),
+        "paused": is_paused(row),
+        "committedItems": committed_items(row),
+        "nextAttemptBy": iso(row.updated_at + DEFAULT_BACKOFF.cap) if row.state == "FAILED" else None,
+        "lastMessage": redacted(row),
+        "payloadKeyHash": key_hash(row.payload_key) if row.payload_key else None,
+        **terminal.camel_case(times),
+        "expiresAt": iso(row.ttl) if row.ttl not in {0, NEVER} else None,
+    }
+
+
+def row_fields(row: InboxRow, *, now: float) -> dict[str, Any]:
+    """Return a row's fields for display, with the status flags folded into a readable state."""
+    flags = dict.fromkeys(("paused", "stateIsKnown", "overdue"))
+    return row_document(row, now=now) | flags | {"state": state_in_words(row, now=now)}
+
+
+def state_in_words(row: InboxRow, *, now: float) -> str:
+    """Return a row's state for display, with a note if the state is unknown or the lease is overdue."""
+    if unknown_state_of(row):
+        return f"{row.state} (unknown to this version)"
+    return f"{row.state} (overdue)" if is_overdue(row, now) else shown_state(row)
+
+
+def row_table(row: InboxRow, *, now: float) -> Table:
+    """Format a row as a table, with the most important fields first and the empty ones left out."""
+    values = row_fields(row, now=now)
+    values["eventVersion"] = _event_version(row)
+    values["payloadBytes"] = None if row.payload_bytes is None else decimal(row.payload_bytes)
+    values["committedItems"] = values["committedItems"] and f"{values['committedItems']:,}"
+    if latest := values["nextAttemptBy"]:  # the row doesn't record the actual delay
+        values["nextAttemptBy"] = f"no later than {latest}, unless the handler asked for a longer delay"
+    labels = _LABELS
+    if values["state"] == "SKIPPED":
+        values["lastCode"] = None
+        labels = _LABELS | {"lastMessage": "note"}
+    return terminal.fields({label: values[name] or None for name, label in labels.items()})
+
+
+def _event_version(row: InboxRow) -> int | None:
+    """Return the event's version, which a row has only as part of its stored message."""
+    copy = copy_in(row)
+    if copy and copy.decoded:
+        return copy.decoded.get("eventVersion")
+    try:
+        return decode(copy.delivery.body if copy else message_of(row)).event_version
+    except ConsumeError:
+        return None

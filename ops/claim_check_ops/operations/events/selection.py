@@ -1,0 +1,182 @@
+"""The filters that an operator passes to a command. Listings, dry runs, real runs, and the console all use them."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from datetime import datetime
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from claim_check.errors import InvalidSetting
+from claim_check.inbox.rows import is_replaced_record, is_withdrawn
+from claim_check.spec.object_keys import parse_object_key, tenant_prefix
+from claim_check_ops.operations.events.lookup import EventIds, tenant_of
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.terminal import counted
+
+if TYPE_CHECKING:
+    from claim_check.inbox import InboxRow
+    from claim_check.outbox.rows import OutboxRow
+    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+
+
+@dataclass(frozen=True, kw_only=True)
+class Selection:
+    """A set of filters, all of which must match. An empty filter matches everything, and names must match exactly.
+
+    Attributes:
+        consumers: The names of consumers or outbox destinations, which are matched against the start of each row's key.
+            This filter doesn't apply to dead-lettered messages, whose consumer is determined by the queue that they
+            came from.
+        ids: Event IDs, idempotency keys, or SQS message IDs. The first two are unique only within a tenant.
+        sqs_ids: The SQS message IDs of messages in a dead-letter queue.
+        errors: Phrases to find in the error message. They match whole words, so "line 4" doesn't match "line 42".
+        causes: The IDs of the groups that `claim-check dlq list` prints.
+        older_than: The minimum time since a message was dead-lettered, in seconds, or a time that it must precede.
+        newer_than: The maximum time since a message was dead-lettered, in seconds, or the earliest such time.
+    """
+
+    consumers: Collection[str] = ()
+    tenants: Collection[str] = ()
+    ids: Collection[str] = ()
+    sqs_ids: Collection[str] = ()
+    types: Collection[str] = ()
+    reasons: Collection[str] = ()
+    errors: Collection[str] = ()
+    causes: Collection[str] = ()
+    older_than: float | datetime | None = None
+    newer_than: float | datetime | None = None
+
+    @cached_property
+    def event_ids(self) -> EventIds:
+        """The selected IDs, prepared for matching against rows and objects."""
+        return EventIds(self.ids)
+
+    def has_key(self, key: str) -> bool:
+        """Return whether the key of an inbox or outbox row passes the ``consumers``, ``tenants``, and ``ids`` filters.
+
+        A row key has the form ``consumer#tenant#hash``, where the last part is the hash of the event's idempotency key.
+        """
+        consumer, _, rest = key.partition("#")
+        tenant, _, hashed = rest.partition("#")
+        return (
+            _among(consumer, self.consumers) and _among(tenant, self.tenants) and _among(hashed, self.event_ids.hashes)
+        )
+
+    def has_object(self, key: str) -> bool:
+        """Return whether a payload's S3 key passes the ``tenants`` and ``ids`` filters.
+
+        The S3 key contains the tenant ID and the hash of the event's idempotency key.
+        """
+        if self.tenants and not key.startswith(tuple(map(tenant_prefix, self.tenants))):
+            return False
+        parts = parse_object_key(key)
+        return _among(parts.id_hash if parts else None, self.event_ids.hashes)
+
+    def has_row(self, row: InboxRow) -> bool:
+        """Return whether an inbox row passes this selection's filters.
+
+        The ``ids`` filter accepts the row's primary key as well as the event's IDs.
+        """
+        return (
+            _among(row.consumer, self.consumers)
+            and not is_replaced_record(row)
+            and not is_withdrawn(row)
+            and _among(tenant_of(row), self.tenants)
+            and _among(row.event_type, self.types)
+            and _among(row.last_code, self.reasons)
+            and (not self.ids or bool(self.event_ids.of(row)))
+        )
+
+    def has_outbox_row(self, row: OutboxRow) -> bool:
+        """Return whether an outbox row passes this selection's filters.
+
+        The ``ids`` filter accepts the row's primary key as well as the event's IDs.
+        """
+        is_named = any(name in self.ids for name in (row.key, row.message_id, row.sqs_message_id))
+        return self.has_kind(row.tenant_id, row.event_type) and (is_named or self.has_key(row.key))
+
+    def has_kind(self, tenant: str, event_type: str) -> bool:
+        """Return whether this tenant and event type pass the filters."""
+        return _among(tenant, self.tenants) and _among(event_type, self.types)
+
+    def matches(self, message: DeadLetteredMessage, *, now: float) -> bool:
+        """Return whether a dead-lettered message is selected. Pass the same ``now`` for every message of a run."""
+        return (
+            message.origin != "other"
+            and _among(message.known_tenant, self.tenants)
+            and _among(message.known_type, self.types)
+            and _among(message.reason, self.reasons)
+            and _among(message.id, self.sqs_ids)
+            and (not self.ids or not message.ids.isdisjoint(self.ids))
+            and (not self.errors or any(_has_words(message.error, part) for part in self.errors))
+            and (not self.causes or message.cause in self.causes)
+            and (self.older_than is None or message.arrived_at < _moment(self.older_than, now))
+            and (self.newer_than is None or message.arrived_at >= _moment(self.newer_than, now))
+        )
+
+    @property
+    def can_be_ambiguous(self) -> bool:
+        """Whether IDs were given without a tenant, so that they could match events of several tenants."""
+        return bool(self.ids) and not self.tenants
+
+    def refuse_ambiguous(self, events: Iterable[tuple[str, Collection[str]]]) -> None:
+        """Check that no selected ID matches events of several tenants. ``events`` holds each event's tenant and IDs.
+
+        Raises:
+            InvalidSetting: No tenant was given, and an ID matches events of several tenants.
+        """
+        if not self.can_be_ambiguous:
+            return
+        tenants = defaultdict[str, set[str]](set)
+        for tenant, ids in events:
+            for identity in ids:
+                tenants[identity].add(tenant)
+        for identity in self.ids:
+            if len(tenants[identity]) > 1:
+                names = ", ".join(sorted(tenants[identity]))
+                raise InvalidSetting(f"--id {identity}: several tenants have this ID: {names}. Fix: add --tenant")
+
+    def ids_not_among(self, seen: Collection[str]) -> list[str]:
+        """Return the IDs in the ``ids`` filter that aren't in ``seen``, and so matched no message.
+
+        For each message that was found, ``seen`` must include all of its identifiers, such as its event ID, idempotency
+        key, and SQS message ID.
+        """
+        return [identity for identity in dict.fromkeys(self.ids) if identity not in seen]
+
+    def without_match(self, others: Counter[tuple[str, str, str]], *, unseen: int = 0) -> InvalidSetting:
+        """Return the error to raise when the filters match no message.
+
+        The error lists the most common combinations of reason, tenant, and event type among the messages that were
+        found.
+        """
+        kinds = "; ".join(", ".join(kind) for kind, _ in others.most_common(10))
+        more = f" About {unseen:,} more could not be received." if unseen else ""
+        if self.ids:
+            more += f" {if_expired()}"
+        searched = counted(others.total(), "message")
+        return InvalidSetting(
+            f"No message matches your filters ({searched} searched).{more} Found (reason, tenant, type): {kinds}"
+        )
+
+
+def _moment(age_or_time: float | datetime, now: float) -> float:
+    return age_or_time.timestamp() if isinstance(age_or_time, datetime) else now - age_or_time
+
+
+def _among(value: str | None, wanted: Collection[str]) -> bool:
+    return not wanted or value in wanted
+
+
+def _has_words(text: str, part: str) -> bool:
+    within_a_word = r"(?<=\w)\w"
+    return re.search(rf"(?!{within_a_word}){re.escape(part)}(?!{within_a_word})", text) is not None
+
+
+def if_expired() -> str:
+    """Return advice for an ID that isn't in the dead-letter queue."""
+    return f"If the message is still being retried, or has expired, `{suggest('find --id ID')}` shows what to do."

@@ -1,0 +1,112 @@
+"""Searches a consumer's ``load_from`` locations for files that it never received, and for files named by ``--id``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from claim_check.aws.session import shared
+from claim_check.aws.sqs import SqsQueue
+from claim_check.runtime import Runtime
+from claim_check_ops.operations.catch_up.missed_files import CatchUp, File
+from claim_check_ops.operations.find.names import is_named
+from claim_check_ops.operations.find.results import (
+    CHANGED,
+    IGNORED,
+    NOT_RECEIVED,
+    OVERWRITTEN,
+    TOO_OLD,
+    FoundEvent,
+    Gap,
+)
+from claim_check_ops.shell.terminal import iso
+
+if TYPE_CHECKING:
+    from claim_check.inbox import InboxReader
+    from claim_check.settings import DropLocation
+    from claim_check_ops.operations.find.consumers import ConsumerSearch
+
+_PAGE_KEYS: Final = 1000
+"""The number of keys in one page of an S3 listing."""
+
+_STATES: Final = {
+    "missed": (NOT_RECEIVED, None),
+    "changed": (CHANGED, "this name was already loaded with different content"),
+    "overwritten": (OVERWRITTEN, "this version has not been received, but may still be queued"),
+    "tooOld": (TOO_OLD, "too old for the inbox to know whether it was loaded"),
+}
+"""The state and note to display for a file whose content has no inbox row, keyed by its `catch-up` state."""
+
+_ONLY_BY_NAME: Final = frozenset({"overwritten", "tooOld"})
+"""The file states that are listed only if ``--id`` names the file. They can be numerous, and are rarely a problem."""
+
+
+def read_files(consumer: ConsumerSearch, inbox: InboxReader, *, all_locations: Sequence[DropLocation]) -> None:
+    """List the files under a consumer's ``load_from`` prefixes, and add any without an inbox row to the search results.
+
+    ``all_locations`` holds the prefixes of every consumer, so that a file isn't reported as ignored when another
+    consumer loads it.
+    """
+    reading = consumer.reading
+    for location in consumer.settings.load_from:
+        reading.tenants_seen.add(location.tenant_id)
+        if not reading.selection.has_kind(location.tenant_id, location.event_type):
+            continue
+        where = f"s3://{location.bucket}/{location.prefix}"
+        comparison = CatchUp(
+            settings=replace(consumer.settings, load_from=(location._replace(suffix=""),)),
+            s3=shared().s3,
+            inbox=inbox,
+            queue=SqsQueue(shared().sqs),
+            runtime=Runtime(),
+            after=None if reading.selection.ids else reading.since,  # an old file can have a recent event
+        )
+        with reading.part(consumer.name, where) as meter:
+            for number, files in enumerate(comparison.pages()):
+                for file in files:
+                    _add(consumer, file, location, all_locations)
+                meter.add(_PAGE_KEYS if number else 0)
+        text = f"Files of {location.tenant_id} are loaded only from {where}*{location.suffix}."
+        reading.gaps.append(Gap(kind="elsewhere", place=consumer.name, text=text, hint="location"))
+
+
+def _add(consumer: ConsumerSearch, file: File, location: DropLocation, all_locations: Sequence[DropLocation]) -> None:
+    claim = file.claim
+    address = f"s3://{claim.bucket}/{claim.key}"
+    ids = consumer.reading.selection.ids
+    has_name = is_named(address, ids)
+    if has_name and file.known.row is not None:
+        consumer.add_row_of_file(file.known.row, bucket=claim.bucket, key=claim.key)
+    if file.state not in _STATES:
+        return
+    if not has_name and (file.state in _ONLY_BY_NAME or (ids and file.event.message_id not in ids)):
+        return
+    state, note = _STATES[file.state]
+    if state == NOT_RECEIVED and file.known.row is not None:
+        note = "a newer upload of this name"
+    event = FoundEvent(
+        place=consumer.name,
+        time=file.written_at,
+        first_seen_at=file.written_at,
+        state=state,
+        tenant_id=location.tenant_id,
+        event_type=location.event_type,
+        event_id=file.event.message_id,
+        size=claim.content_length,
+        file=address,
+    )
+    if location.contains(claim.bucket, claim.key):
+        consumer.add_file(file.known, replace(event, note=note, command=_catch_up(consumer, location)))
+    elif file.is_current and not any(other.contains(claim.bucket, claim.key) for other in all_locations):
+        reason = f"its name does not end with {location.suffix}"
+        consumer.add_file(file.known, replace(event, state=IGNORED, reason=reason))
+
+
+def _catch_up(consumer: ConsumerSearch, location: DropLocation) -> str:
+    words = ["catch-up"]
+    if location.prefix:
+        words += ["--prefix", location.prefix]
+    if consumer.reading.since is not None:
+        words += ["--since", iso(consumer.reading.since)]
+    return consumer.command(*words)

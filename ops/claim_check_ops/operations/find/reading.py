@@ -1,0 +1,126 @@
+"""The shared state of a ``find`` search: its criteria, its row limit, and its warnings about what wasn't searched."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.errors import ClaimCheckError
+from claim_check_ops.discovery.former_retention import DEFAULT_PLAN_SECONDS
+from claim_check_ops.operations.find.results import FoundEvent, Gap
+from claim_check_ops.shell.aws import explained
+from claim_check_ops.shell.terminal import counted, format_duration, iso
+
+if TYPE_CHECKING:
+    from claim_check_ops.operations.dlq.queue import Sample
+    from claim_check_ops.operations.events.selection import Selection
+
+_Row = TypeVar("_Row")
+
+_PROGRESS_ROWS: Final = 1000
+
+
+class _BoundReached(Exception):
+    """Raised to stop reading a store when the row limit is exceeded."""
+
+
+class Meter:
+    """Counts the rows read from one store, and aborts the enclosing `Reading.part` block if they exceed the limit."""
+
+    def __init__(self, most: int, on_progress: Callable[[int], object]) -> None:
+        """Set the row limit, and a callback that periodically receives the number of rows read so far."""
+        self._most = most
+        self._on_progress = on_progress
+        self._read = 0
+
+    def add(self, count: int) -> None:
+        """Add to the count of rows read, and abort if it exceeds the limit."""
+        before = self._read
+        self._read += count
+        if self._read > self._most:
+            raise _BoundReached
+        if self._read // _PROGRESS_ROWS > before // _PROGRESS_ROWS:
+            self._on_progress(self._read)
+
+    def each(self, rows: Iterable[_Row]) -> Iterator[_Row]:
+        """Yield the rows, counting each one."""
+        for row in rows:
+            self.add(1)
+            yield row
+
+
+@dataclass(kw_only=True)
+class Reading:
+    """The state of a search in progress. Times are epoch seconds.
+
+    Attributes:
+        receive: A function that reads a dead-letter queue, with the signature of `DeadLetterQueue.sample`.
+        tenants_seen: The tenants of all rows and messages read so far, whether or not they matched.
+    """
+
+    selection: Selection
+    since: float | None
+    before: float | None
+    now: float
+    max_rows: int
+    on_progress: Callable[[str], object]
+    receive: Callable[..., Sample]
+    gaps: list[Gap] = field(default_factory=list)
+    tenants_seen: set[str] = field(default_factory=set)
+
+    @property
+    def any_time(self) -> list[str]:
+        """The CLI arguments that repeat this search without its time range."""
+        selection = self.selection
+        options = {"--tenant": selection.tenants, "--type": selection.types, "--id": selection.ids}
+        return ["find", *(word for option, values in options.items() for value in values for word in (option, value))]
+
+    @contextmanager
+    def part(self, place: str, store: str, *, optional: bool = False) -> Iterator[Meter]:
+        """Wrap the search of one table, queue, or S3 location, so that a failure there doesn't end the whole search.
+
+        If the block fails or hits the row limit, a warning is added to ``gaps``. The warning also marks the search as
+        incomplete, unless ``optional`` is set. Set ``optional`` for a place that holds no events.
+        """
+        self.on_progress(f"{place}: searching {store}")
+        try:
+            yield Meter(self.max_rows, lambda read: self.on_progress(f"{place}: searching {store}, {read:,} read"))
+        except _BoundReached:
+            text = f"The search of {store} stopped at its limit of {counted(self.max_rows, 'row')}."
+            self.gaps.append(Gap(kind="elsewhere" if optional else "cut", place=place, text=text))
+        except (ClaimCheckError, ClientError, BotoCoreError, ImportError) as error:  # psycopg is optional
+            text = f"Could not search {store}: {explained(error).rstrip('.')}."
+            self.gaps.append(Gap(kind="elsewhere" if optional else "failed", place=place, text=text))
+
+    def in_range(self, place: str, events: Iterable[FoundEvent], *, command: str) -> list[FoundEvent]:
+        """Return the events that were active in the time range.
+
+        If any unfinished events are older than the range, add a warning that gives their number and suggests running
+        ``command`` to list them.
+        """
+        begun = [event for event in events if event.first_seen_at < (math.inf if self.before is None else self.before)]
+        since = self.since or 0.0
+        if older := sum(event.time < since and not event.finished for event in begun):
+            text = f"{counted(older, 'unfinished event is', 'unfinished events are')} older than the time range."
+            self.gaps.append(Gap(kind="older", place=place, text=text, count=older, command=command))
+        return [event for event in begun if event.time >= since]
+
+    def note_expiry(self, place: str, ttl_seconds: int, *, exception: str = "") -> None:
+        """Add a warning that events may be missing, if the time range goes back so far that rows may have expired."""
+        horizon = self.now - ttl_seconds
+        period = format_duration(ttl_seconds)
+        if ttl_seconds > DEFAULT_PLAN_SECONDS:  # rows keep their expiry when the retention is lengthened
+            horizon = self.now - DEFAULT_PLAN_SECONDS
+            period += (
+                f", or {format_duration(DEFAULT_PLAN_SECONDS)} if they're from before the retention was lengthened"
+            )
+        if (self.since or 0.0) < horizon:
+            text = (
+                f"Rows expire after {period}, so events that finished before {iso(horizon)} may be missing. {exception}"
+            )
+            self.gaps.append(Gap(kind="expired", place=place, text=text.rstrip(), expired_before=horizon))

@@ -1,0 +1,336 @@
+"""Finds the events that a database restore has undone, by comparing the former (pre-restore) inbox with the live inbox.
+
+The former inbox is the one that the consumer used before the restore, and this module never changes it. Its completed
+rows are a journal of what was committed. The payload bucket can't serve as that journal, because the bucket also has
+the payloads of events whose senders rolled back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field, replace
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from claim_check.errors import InvalidSetting, ReadRefused
+from claim_check.inbox.kept_messages import has_message
+from claim_check.inbox.rows import (
+    NEVER,
+    can_be_rerun,
+    is_dead_letter,
+    is_deleted,
+    is_erased,
+    is_rejection,
+    is_replaced_record,
+    replaced_key,
+    unknown_state_of,
+    was_skipped,
+)
+from claim_check.messages.delivery import is_fifo
+from claim_check.messages.envelope import PINNED_FINGERPRINT
+from claim_check_ops.operations.events.lookup import is_given_up, tenant_of
+from claim_check_ops.operations.events.republishing import NEW_IDENTITY
+from claim_check_ops.operations.inbox.restore.scans import changed_rows
+from claim_check_ops.operations.inbox.skip import can_be_skipped
+from claim_check_ops.shell.suggestions import suggest
+
+if TYPE_CHECKING:
+    from claim_check.inbox import InboxReader, InboxRow, InboxStore
+    from claim_check.settings import ConsumerSettings
+    from claim_check_ops.operations.inbox.rerun import CompletedEvents
+
+_ROWS_AT_ONCE: Final = 500
+
+_NAME_IT: Final = "Fix: pass the table name or postgresql:// URL that the consumer used before the restore"
+_ROW_IS_BACK: Final = "and the restore has brought its row back"
+_ERASED: Final = f"it was erased, {_ROW_IS_BACK}. Fix: run `claim-check erase` again"
+_TENANT_ERASED: Final = "its tenant seems to have been erased since the restore. If it wasn't, name the event with --id"
+_DEAD_LETTERED: Final = "it was dead-lettered. Redrive it or, if it has left the DLQ, name it with --id"
+_UNFINISHED: Final = "it was unfinished, so its message should still be in the queue or the DLQ"
+ID_REUSED: Final = (
+    "its ID has been used for other content since the restore. Fix: nothing, if a handler staged the same event again. "
+    f"If they are two events, have this one published {NEW_IDENTITY}"
+)
+_FORGOTTEN: Final = "its row in the live inbox may have expired. If your tables lack the event, name it with --id"
+
+
+@dataclass(slots=True)
+class MissingEvents:
+    """The events whose results were lost when a database was restored from a backup.
+
+    The former inbox is the inbox that was in use before the restore, and the live inbox is the one in use now. An event
+    counts as missing if it matches the operator's filters and the live inbox hasn't completed it. Each event is
+    represented by its row in the former inbox.
+
+    Attributes:
+        rows: The events to send, in the order in which they were completed.
+        left_out: The events that must not be sent, each with the reason.
+        records: The rows to copy to the live inbox, for erased, skipped, and deleted events that have no row there.
+        other_records: Such rows for the events that the filters exclude.
+        first_excluded: For each FIFO group, the oldest missing event that the filters exclude.
+        unknown_ids: IDs that the operator named, and that the former inbox doesn't have.
+        replaced: The live inbox's rows that still refer to an outdated payload, by key. An operator ran ``dlq replace``
+            on these events after the backup was taken.
+        undone: Every completion that the backup lacks, even if it isn't selected or has been repeated since.
+        unstaged: The events in ``rows`` that the outbox in front of the consumer doesn't have.
+        waiting: The events in ``left_out`` that the relay has yet to send, or that must wait for it.
+        renamed: The events in ``left_out`` whose content the outbox sends under a new ID, by that ID.
+        overtaken: For each FIFO group that loses its order, its first event in ``rows`` or ``waiting``, and the live
+            row of a newer event.
+        risks_loss_or_repeat: Whether an event may be lost or doubled even if all ``rows`` are processed.
+    """
+
+    rows: list[InboxRow] = field(default_factory=list)
+    left_out: list[tuple[InboxRow, str]] = field(default_factory=list)
+    records: list[InboxRow] = field(default_factory=list)
+    other_records: list[InboxRow] = field(default_factory=list)
+    first_excluded: dict[str | None, InboxRow] = field(default_factory=dict)
+    unknown_ids: list[str] = field(default_factory=list)
+    replaced: dict[str, InboxRow] = field(default_factory=dict)
+    undone: list[InboxRow] = field(default_factory=list)
+    unstaged: list[InboxRow] = field(default_factory=list)
+    waiting: list[InboxRow] = field(default_factory=list)
+    renamed: dict[str, InboxRow] = field(default_factory=dict)
+    overtaken: list[tuple[InboxRow, InboxRow]] = field(default_factory=list)
+    risks_loss_or_repeat: bool = False
+
+
+class InboxComparison:
+    """Compares the inbox from before a database restore (the former inbox) with the inbox in use now (the live one).
+
+    The comparison makes a single pass, and holds only the differing rows in memory.
+    """
+
+    def __init__(
+        self, settings: ConsumerSettings, wanted: CompletedEvents, *, now: float, on_progress: Callable[[str], object]
+    ) -> None:
+        self._on_progress = on_progress
+        self._settings = settings
+        self._wanted = wanted
+        self._selection = wanted.selection
+        self._now = now
+        self._markers: set[str] = set()
+        self._tenants_with_erasure: set[str] = set()
+        self._tenants_with_data: set[str] = set()
+
+    def missing(self, former: InboxStore, live: InboxReader) -> MissingEvents:
+        """Compare two inboxes, and return the events whose results were lost by restoring a database backup.
+
+        ``former`` is the inbox that was in use before the restore, and ``live`` is the inbox that is in use now.
+
+        Raises:
+            InvalidSetting: ``former`` has no rows for this consumer, or an ID matches events of several tenants.
+        """
+        ids = self._selection.event_ids
+        seen: set[str] = set()
+        differing = []
+        records: list[InboxRow] = []
+        other_records: list[InboxRow] = []
+        undone = []
+        excluded = []
+        for row, present in self._pairs(former, live):
+            self._note_erasure(row, present)
+            if _is_undone(row, present):
+                undone.append(row)
+            if self._selection.has_row(row):
+                seen |= ids.of(row)
+            is_selected = self._selection.has_row(row) and self._wanted.is_in_range(row)
+            if is_selected and self._differs(row, present):
+                differing.append((row, present))
+            if not is_selected and self._is_missing_from_group(row, present):
+                excluded.append(row)
+            if self._is_lost_record(row, present):
+                (records if is_selected else other_records).append(row)
+        self._selection.refuse_ambiguous((tenant_of(row), ids.of(row)) for row, _ in differing)
+        missing = MissingEvents(unknown_ids=self._selection.ids_not_among(seen), undone=undone)
+        missing.first_excluded = {row.group_id: row for row in sorted(excluded, key=lambda row: -row.updated_at)}
+        missing.records = self._to_copy(records)
+        missing.other_records = self._to_copy(other_records)
+        for row, present in sorted(differing, key=lambda pair: (pair[0].updated_at, pair[0].first_seen_at)):
+            self._add_event(missing, row, present)
+        return missing
+
+    def _add_event(self, missing: MissingEvents, row: InboxRow, present: InboxRow | None) -> None:
+        """List an event either as one to send, or as left out with the reason."""
+        if reason := _why_never(row, present) or self._why_not_unless_named(row, present):
+            name = row.message_id or min(self._selection.event_ids.of(row), default=None)  # an erased row has no ID
+            advice = self._how_to_repeat(row, present) + _how_to_repair_load(row, present)
+            missing.left_out.append((replace(row, message_id=name), reason + advice))
+            missing.risks_loss_or_repeat |= reason == ID_REUSED or unknown_state_of(row) is not None
+            return
+        missing.rows.append(row)
+        if present is not None and replaced_key(row.key, present.event_fingerprint) in self._markers:
+            missing.replaced[row.key] = present
+
+    def _is_lost_record(self, row: InboxRow, present: InboxRow | None) -> bool:
+        return present is None and row.ttl > self._now and (is_given_up(row) or is_deleted(row))
+
+    def _is_missing_from_group(self, row: InboxRow, present: InboxRow | None) -> bool:
+        if not is_fifo(self._settings.queue_url) or not was_processed(row):
+            return False
+        return row.ttl > self._now if present is None else present.state != "COMPLETED"
+
+    def _to_copy(self, records: list[InboxRow]) -> list[InboxRow]:
+        return [_without_position(row) for row in records if is_erased(row) or not self._seems_erased(row)]
+
+    def overtaken(self, missing: MissingEvents, live: InboxStore) -> list[tuple[InboxRow, InboxRow]]:
+        """Find the FIFO groups in which the live inbox has completed an event that's newer than a missing one."""
+        to_come = sorted([*missing.rows, *missing.waiting], key=lambda row: row.updated_at)
+        if not to_come or not is_fifo(self._settings.queue_url):
+            return []
+        first_missing = {row.group_id: row for row in reversed(to_come)}
+        first_completed_at = {(row.key, row.event_fingerprint): row.updated_at for row in missing.undone}
+        pairs = {}
+        for row in self._scan(live, "live", after=to_come[0].updated_at):
+            first = first_missing.get(row.group_id)
+            if first is None or row.state != "COMPLETED" or was_skipped(row) or is_rejection(row):
+                continue
+            original = missing.renamed.get(row.message_id or "", row)
+            if first_completed_at.get((row.key, row.event_fingerprint), original.updated_at) > first.updated_at:
+                pairs[row.group_id] = (first, row)
+        return list(pairs.values())
+
+    def _scan(self, inbox: InboxStore, name: str, *, after: float) -> Iterator[InboxRow]:
+        rows = changed_rows(inbox, f"{name} inbox", after=after, on_progress=self._on_progress)
+        return (row for row in rows if row.consumer == self._settings.consumer)
+
+    def _pairs(self, former: InboxStore, live: InboxReader) -> Iterator[tuple[InboxRow, InboxRow | None]]:
+        rows = self._event_rows(former)
+        while batch := list(islice(rows, _ROWS_AT_ONCE)):
+            present = live.rows([row.key for row in batch])
+            yield from ((row, present.get(row.key)) for row in batch)
+
+    def _event_rows(self, former: InboxStore) -> Iterator[InboxRow]:
+        consumer = self._settings.consumer
+        has_rows = False
+        try:
+            for row in self._scan(former, "former", after=0.0):
+                has_rows = True
+                if is_replaced_record(row):
+                    self._markers.add(row.key)
+                elif not is_rejection(row):
+                    yield row
+        except ReadRefused as error:
+            problem = str(error).partition(". Fix: ")[0]  # migrating or granting is advice about the live inbox
+            raise ReadRefused(f"--from: {problem}. {_NAME_IT}, and check that you may scan it") from None
+        if not has_rows:
+            raise InvalidSetting(f"--from: this inbox has no rows of consumer {consumer}. {_NAME_IT}")
+
+    def _note_erasure(self, row: InboxRow, present: InboxRow | None) -> None:
+        """Record whether this event was erased after the database restore, as evidence about the event's tenant.
+
+        ``row`` is the event's row in the pre-restore inbox, and ``present`` is its row in the live inbox.
+
+        A rerun must not bring back an erased tenant's data. But the restore lost some rows, and an erasure can't mark a
+        lost row. So `_seems_erased` judges by the tenant's other events.
+        """
+        if present is None or is_erased(row):
+            return
+        tenants = self._tenants_with_erasure if is_erased(present) else self._tenants_with_data
+        tenants.add(tenant_of(row))
+
+    def _differs(self, row: InboxRow, present: InboxRow | None) -> bool:
+        is_named = bool(self._selection.ids)
+        if present is None:  # a database can be slow to delete an expired row
+            return row.ttl > self._now and (is_named or not is_erased(row))
+        if is_erased(row):
+            return is_named or not is_erased(present)
+        if _is_id_reused(row, present):
+            return row.ttl > self._now
+        if present.state == "COMPLETED":
+            return (was_skipped(present) and was_processed(row)) or (is_named and is_given_up(present))
+        was_given_up = is_deleted(row) != is_deleted(present) or (is_dead_letter(row) and not is_dead_letter(present))
+        return can_be_rerun(row) or was_given_up or is_named
+
+    def _seems_erased(self, row: InboxRow) -> bool:
+        """Return whether the row's tenant seems to have been erased after the database was restored from a backup.
+
+        The result is always False if the operator named events with ``--id``.
+        """
+        tenant = tenant_of(row)
+        return (
+            not self._selection.ids and tenant in self._tenants_with_erasure and tenant not in self._tenants_with_data
+        )
+
+    def _how_to_repeat(self, row: InboxRow, present: InboxRow | None) -> str:
+        """Return advice on how to skip or delete an event again, because a database restore has undone that action.
+
+        ``row`` is the event's inbox row from before the restore, and ``present`` is its current row. Returns an empty
+        string if the event wasn't skipped or deleted, or if that action can't be repeated now.
+        """
+        if present is None or not (is_deleted(row) or (row.state == "COMPLETED" and was_skipped(row))):
+            return ""
+        if is_dead_letter(present) and has_message(present):
+            return f", {_ROW_IS_BACK}. Fix: run `{suggest('dlq delete --id ID')}`"
+        return f", {_ROW_IS_BACK}. Fix: run `{suggest('inbox skip ID')}`" if can_be_skipped(present, self._now) else ""
+
+    def _why_not_unless_named(self, row: InboxRow, present: InboxRow | None) -> str | None:
+        if self._selection.ids:
+            return None
+        if self._seems_erased(row):
+            return _TENANT_ERASED
+        if is_dead_letter(row):
+            return _DEAD_LETTERED
+        was_renewed = row.ttl != NEVER and row.updated_at + self._settings.inbox_ttl_seconds <= self._now
+        return _FORGOTTEN if present is None and was_renewed else None
+
+
+def _how_to_repair_load(row: InboxRow, present: InboxRow | None) -> str:
+    """Return advice on the committed items of a skipped or deleted load, or an empty string for any other event.
+
+    No inbox records whether the operator kept those items or undid them, so only the operator can repair them.
+    """
+    if not row.position.items or not _why_given_up(row) or (present and _why_given_up(present)):
+        return ""
+    restored = present.position.items if present else 0
+    repeat = "republish" if is_deleted(row) else "rerun"  # a skipped event's repeat is dropped as a duplicate
+    return (
+        f". It was partly loaded, and the backup has {restored:,} of its {row.position.items:,} committed items. If "
+        "you had undone them, first undo any that are back. If you had kept them, send any that are missing as a new "
+        f"event, unless you'll {repeat} this one, which loads them too"
+    )
+
+
+def _without_position(row: InboxRow) -> InboxRow:
+    """Return a copy of an inbox row without the saved position of its resumable load.
+
+    The row dates from before the database was restored from a backup. The backup lacks the items that the load
+    committed, so the next attempt must start again at the first item.
+    """
+    return replace(row, fingerprint=row.event_fingerprint)
+
+
+def was_processed(row: InboxRow) -> bool:
+    """Return whether an event was completed rather than skipped."""
+    return can_be_rerun(row) and not was_skipped(row)
+
+
+def _is_undone(row: InboxRow, present: InboxRow | None) -> bool:
+    return can_be_rerun(row) and (present is None or (present.owner, present.state) != (row.owner, row.state))
+
+
+def _is_id_reused(row: InboxRow, present: InboxRow | None) -> bool:
+    if present is None or present.state != "COMPLETED" or is_given_up(present) or not was_processed(row):
+        return False
+    fingerprints = {row.event_fingerprint, present.event_fingerprint}
+    return len(fingerprints - {PINNED_FINGERPRINT}) > 1  # a file's row gets a real fingerprint when once_per is set
+
+
+def _why_never(row: InboxRow, present: InboxRow | None) -> str | None:
+    if error := unknown_state_of(row):
+        return str(error)
+    if is_erased(row) and present is not None and not is_erased(present):
+        return _ERASED
+    if reason := _why_given_up(row) or (present and _why_given_up(present)):
+        return reason
+    if _is_id_reused(row, present):
+        return ID_REUSED
+    return None if was_processed(row) or is_dead_letter(row) else _UNFINISHED
+
+
+def _why_given_up(row: InboxRow) -> str | None:
+    if is_erased(row):
+        return "it was erased"
+    if can_be_rerun(row) and was_skipped(row):
+        return "an operator skipped it"
+    return "an operator deleted its dead letter" if is_deleted(row) else None

@@ -1,0 +1,634 @@
+"""The health checks behind ``status``, with one function for each kind of finding.
+
+No check reads from AWS or reads the clock. Each check yields a finding if its condition holds. A component is unhealthy
+if any of its findings has the severity ``problem``, which is the default. A ``note`` is only informational.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final
+
+from claim_check.aws.webhooks import deliver
+from claim_check.errors import WAITING, ErrorCode
+from claim_check.inbox.rows import (
+    DELETED,
+    PAUSED,
+    RERUN,
+    is_dead_letter,
+    is_of_file,
+    is_overdue,
+    is_paused,
+    is_stuck,
+    is_waiting,
+)
+from claim_check.messages.delivery import is_fifo
+from claim_check.settings import ConsumerSettings
+from claim_check.spec.backoff import DEFAULT_BACKOFF
+from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
+from claim_check.webhooks.endpoints import FAILURES, Endpoint
+from claim_check_ops.operations.events.republishing import how_to_finish
+from claim_check_ops.operations.events.row_advice import MAY_BE_MOVED, blocks_its_group
+from claim_check_ops.operations.status import next_steps
+from claim_check_ops.operations.status.causes import extrapolated, inbox_causes, outbox_causes
+from claim_check_ops.operations.status.facts import (
+    MAX_ROWS,
+    WINDOW,
+    WINDOW_MINUTES,
+    Alarm,
+    FailedRead,
+    FunctionFacts,
+    LockHolder,
+    Metrics,
+    OutboxFacts,
+    QueueFacts,
+)
+from claim_check_ops.operations.status.model import Finding, RetryNote
+from claim_check_ops.shell.suggestions import suggest, suggest_aws
+from claim_check_ops.shell.terminal import counted, format_duration, iso
+
+if TYPE_CHECKING:
+    from claim_check.inbox import InboxRow
+    from claim_check.outbox.rows import OutboxRow
+    from claim_check_ops.operations.dlq.announcement import Running
+    from claim_check_ops.shell.aws import Queue
+
+MAX_LAG_SECONDS: Final = 60
+"""The age at which a pending outbox row counts as late. Sending normally takes a second, and a sweep retries misses."""
+
+_POLLING: Final = frozenset({"Creating", "Enabled", "Enabling", "Updating"})
+"""The event source mapping states in which Lambda is polling the queue, or soon will be."""
+
+_QUIET_MINUTES: Final = 3
+"""A consumer counts as stalled after this many minutes of metrics in which messages wait and none is deleted."""
+
+_WORKER_START_MINUTES: Final = 5
+"""The time allowed for a worker service to scale from zero: for the metric, the alarm, and the container's start."""
+
+_COUNT_LAG_SECONDS: Final = 120
+"""The time allowed for SQS to include a message in its approximate counts. AWS says this can take a minute or more."""
+
+_LOOP_MESSAGES: Final = 16
+_LOOP_SHARE: Final = 0.75
+"""A handler counts as looping if it publishes to its own queue for this share of messages, and `_LOOP_MESSAGES`."""
+
+_HANDLER_DID_NOT_RETURN: Final = frozenset({ErrorCode.HANDLER_CRASHED, ErrorCode.DEADLINE_EXCEEDED})
+
+
+# --- The functions of every component -------------------------------------------------------------------------------
+
+
+def check_functions(facts: FunctionFacts) -> Iterator[Finding]:
+    """Yield all findings about a component's Lambda functions."""
+    yield from unknown(facts.failed_reads)
+    yield from polling_is_off(facts)
+    if facts.metrics is not None:
+        for function in facts.names:
+            yield from failed_invocations(facts.metrics, function)
+            yield from loop_stopped_by_lambda(facts.metrics, function)
+
+
+def unknown(failed_reads: Iterable[FailedRead]) -> Iterator[Finding]:
+    """Report each failed read with the severity ``unknown``, which counts as neither healthy nor unhealthy."""
+    for read in failed_reads:
+        yield Finding(f"{read.what} unknown: {read.error}", severity="unknown")
+
+
+def polling_is_off(facts: FunctionFacts) -> Iterator[Finding]:
+    """Report that none of the component's event source mappings is enabled."""
+    if facts.mappings is None or any(mapping.state in _POLLING for mapping in facts.mappings):
+        return
+    command = None
+    if facts.mappings:
+        command = suggest_aws("aws lambda update-event-source-mapping --uuid {} --enabled", facts.mappings[0].uuid)
+    yield Finding("polling is off: no event source mapping is enabled", command)
+
+
+def failed_invocations(metrics: Metrics, function: str) -> Iterator[Finding]:
+    """Report recent invocations that ended with a function error, such as a timeout."""
+    if errors := sum(metrics.errors[function]):
+        what = f"{counted(round(errors), 'invocation')} failed in the last {WINDOW_MINUTES} minutes"
+        yield Finding(what, next_steps.read_log(function))
+
+
+def loop_stopped_by_lambda(metrics: Metrics, function: str) -> Iterator[Finding]:
+    """Report invocations that Lambda dropped because it detected a recursive loop."""
+    if dropped := sum(metrics.dropped_invocations[function]):
+        yield Finding(
+            f"the handler triggers itself: Lambda stopped {counted(round(dropped), 'invocation')}",
+            next_steps.read_log(function),
+        )
+
+
+# --- Consumers and ingests ------------------------------------------------------------------------------------------
+
+
+def check_queue(facts: QueueFacts) -> Iterator[Finding]:
+    """Run all health checks on a consumer or an `S3Ingest` construct and on its queue, and yield the findings."""
+    yield from check_functions(facts.functions)
+    yield from running_redrives(facts.redrives, facts.functions.selector)
+    yield from files_do_not_arrive(facts)
+    yield from handler_triggers_itself(facts)
+    yield from no_worker_polls(facts)
+    yield from skipped_message(facts)
+    yield from stalled(facts)
+    for check in (
+        stuck_messages,
+        lost_messages,
+        handler_hangs,
+        blocked_groups,
+        retried_messages,
+        running_retries,
+        paused_loads,
+        waiting_handlers,
+    ):
+        yield from _as_lower_bounds(check(facts), facts.rows)
+    yield from old_messages(facts)
+    yield from backlog(facts)
+    yield from dead_lettered_messages(facts)
+    yield from archived_dead_letters(facts)
+    yield from moved_messages(facts)
+    yield from _as_lower_bounds(expired_dead_letters(facts), facts.dead_rows)
+
+
+def _as_lower_bounds(findings: Iterable[Finding], rows: Iterable[InboxRow | OutboxRow]) -> Iterator[Finding]:
+    """Yield the findings, rewording their counts as "at least N" if there may be more rows than were read."""
+    is_sample = max(Counter(row.state for row in rows).values(), default=0) >= MAX_ROWS
+    for finding in findings:
+        what = re.sub(r"(?=\d)", "at least ", finding.what, count=1)
+        remark = f"(only {MAX_ROWS:,} rows of each state were read)"
+        yield replace(finding, what=f"{what} {remark}") if is_sample else finding
+
+
+def running_redrives(redrives: Iterable[Running], selector: str) -> Iterator[Finding]:
+    """Yield a note for each running redrive."""
+    for redrive in redrives:
+        yield Finding(f"running: {redrive}", suggest("dlq stop", selector=selector), severity="note")
+
+
+def files_do_not_arrive(facts: QueueFacts) -> Iterator[Finding]:
+    """Report faults that stop files uploaded to a drop location from reaching the queue.
+
+    If the bucket's notifications or rules can't be read, the finding is only a note, because the permissions to read
+    them are optional.
+    """
+    for fault in facts.route_faults:
+        yield Finding(fault.text, fault.command, severity="problem" if fault.is_certain else "note")
+    if any(fault.is_certain for fault in facts.route_faults):
+        command = suggest("catch-up", selector=facts.functions.selector)
+        yield Finding("uploads are being missed; load them after you repair their route", command, severity="note")
+
+
+def handler_triggers_itself(facts: QueueFacts) -> Iterator[Finding]:
+    """Report an ongoing loop, in which the handler publishes to its own queue for most messages."""
+    settings = facts.settings
+    if isinstance(settings, ConsumerSettings) and str(settings.handler).startswith(deliver.__module__):
+        return  # the webhook handler queues one delivery per endpoint by design
+    triggered = sum(facts.metrics.self_triggered)
+    threshold = max(_LOOP_MESSAGES, _LOOP_SHARE * sum(facts.metrics.deleted))
+    if facts.waiting and triggered >= threshold:
+        yield Finding(
+            f"the handler triggers itself: it published to its own queue for {triggered:,.0f} messages",
+            next_steps.read_log(facts.functions.first, facts.functions.selector),
+        )
+
+
+def no_worker_polls(facts: QueueFacts) -> Iterator[Finding]:
+    """Report that messages are waiting and no worker is polling the queue.
+
+    For the first 5 minutes, the finding's severity is "note" instead of "problem", because a worker could still be
+    starting.
+    """
+    minutes = _minutes_without_worker(facts)
+    if not minutes:
+        return
+    duration = f"{'at least ' if minutes >= WINDOW_MINUTES else ''}{counted(minutes, 'minute')}"
+    what = f"no worker has polled for {duration}, and {_messages_are(facts.waiting or 0)} waiting"
+    command = next_steps.revive_worker(facts.log_group, facts.functions.selector)
+    if minutes < _WORKER_START_MINUTES:
+        yield Finding(f"{what}; one may be starting", command, severity="note")
+    else:
+        yield Finding(what, command)
+
+
+def _minutes_without_worker(facts: QueueFacts) -> int:
+    return 0 if facts.functions.names else facts.unpolled_minutes
+
+
+def skip_could_explain(facts: QueueFacts) -> bool:
+    """Return whether a recent ``inbox skip`` could explain why the queue looks stalled.
+
+    A skipped message stays in the queue until its next attempt.
+    """
+    return _may_await_skipped_message(facts) and any((*stalled(facts), *old_messages(facts)))
+
+
+def _may_await_skipped_message(facts: QueueFacts) -> bool:
+    is_blocking = isinstance(facts.settings, ConsumerSettings) and not facts.settings.dlq_url
+    return is_blocking and not facts.rows and facts.queue is not None and facts.queue.in_flight > 0
+
+
+def skipped_message(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note that a skipped message stays in the queue until its next attempt."""
+    if facts.continues_by is not None:
+        yield Finding(
+            f"a message was skipped; its group continues at the next attempt, by {iso(facts.continues_by)}",
+            severity="note",
+        )
+
+
+def stalled(facts: QueueFacts) -> Iterator[Finding]:
+    """Report a stalled consumer: messages have waited a while, none was deleted, and no handler holds a lease."""
+    if facts.queue is None or facts.functions.metrics is None or facts.continues_by is not None:
+        return
+    if _minutes_without_worker(facts) and not facts.rows:
+        return  # reported by `no_worker_polls`
+    due = facts.queue.visible + max(0, facts.queue.in_flight - len(_waiting_rows(facts)))
+    batching_seconds = max((mapping.batching_seconds for mapping in facts.functions.mappings or ()), default=0)
+    minutes = _QUIET_MINUTES + batching_seconds // 60
+    progressing = any(facts.metrics.deleted[-minutes:])
+    if due and not progressing and not facts.leased and _have_waited(facts, minutes):
+        what = f"{_messages_are(due)} waiting, and none is being completed"
+        if _may_await_skipped_message(facts):
+            what += f"; if you just skipped one, its group continues within {DEFAULT_BACKOFF.cap / 60:.0f} minutes"
+            what += ", unless the handler asked for a longer delay"
+        yield Finding(what, next_steps.read_log(facts.functions.first, facts.functions.selector))
+
+
+def _have_waited(facts: QueueFacts, minutes: int) -> bool:
+    """Return whether messages have waited too long to be just new arrivals or recent retries."""
+    metrics = facts.metrics
+    if any(age >= WINDOW.total_seconds() for age in facts.row_ages):
+        return True
+    if not facts.rows and metrics.oldest_age and metrics.oldest_age[-1] >= 60 * minutes:
+        return True
+    depths = metrics.depths
+    return len(depths) >= minutes and min(depths[-minutes:]) > len(facts.rows)
+
+
+def stuck_messages(facts: QueueFacts) -> Iterator[Finding]:
+    """Report unfinished messages that haven't been attempted for longer than ``--stuck-after``."""
+    if stuck := _stuck_rows(facts):
+        command = "inbox list --stuck"
+        if facts.stuck_after != DEFAULT_STUCK_SECONDS:
+            command += f" --stuck-after {facts.stuck_after:.15g}"
+        yield Finding(
+            f"{_messages_are(len(stuck))} stuck",
+            suggest(command, selector=facts.functions.selector),
+            causes=inbox_causes(stuck),
+            messages=len(stuck),
+        )
+
+
+def _stuck_rows(facts: QueueFacts) -> list[InboxRow]:
+    return [row for row in facts.rows if is_stuck(row, facts.now, after_seconds=facts.stuck_after)]
+
+
+def lost_messages(facts: QueueFacts) -> Iterator[Finding]:
+    """Report events that are waiting for a retry, but whose messages are gone from the queue, as after a purge.
+
+    SQS's counts are approximate, so the finding is only a note until the queue's CloudWatch metrics confirm the loss.
+    """
+    rows = _rows_without_messages(facts, at=facts.now, messages=facts.waiting)
+    if not rows:
+        return
+    is_confirmed = False
+    if facts.last_reported is not None:
+        reported_at, depth = facts.last_reported
+        is_confirmed = bool(_rows_without_messages(facts, at=reported_at, messages=depth))
+    left = f"only {counted(facts.waiting, 'message')}" if facts.waiting else "no message"
+    what = f"{counted(len(rows), 'unfinished event has', 'unfinished events have')} {left} left in the queue"
+    remedies = dict.fromkeys(how_to_finish(row) for row in sorted(rows, key=is_of_file))
+    advice = f". Fix: if it was purged, {'. For a dropped file, '.join(remedies)}"
+    yield Finding(
+        what + (advice if is_confirmed else ", by SQS's approximate count; check again in a few minutes"),
+        suggest("inbox list", selector=facts.functions.selector),
+        severity="problem" if is_confirmed else "note",
+        causes=inbox_causes(rows),
+        messages=len(rows),
+    )
+
+
+def _rows_without_messages(facts: QueueFacts, *, at: float, messages: float | None) -> list[InboxRow]:
+    """Return the idle, unfinished inbox rows if their SQS messages seem to be lost, or else an empty list.
+
+    ``messages`` is the number of messages in the queue at time ``at``. It is compared with the number of rows that were
+    idle at that time:
+
+    - Messages count as lost only if there are fewer than half as many messages as rows. SQS's counts are approximate,
+      so a smaller gap proves nothing.
+    - Messages in the dead-letter queue are counted too. When SQS moves a message there, its row stays unfinished.
+    - Stuck rows are left out. `stuck_messages` reports those.
+    """
+    if messages is None or (facts.settings.dlq_url and facts.dead is None):
+        return []
+    stuck = {row.key for row in _stuck_rows(facts)}
+    idle = [row for row in facts.rows if row.key not in stuck and is_stuck(row, at, after_seconds=_COUNT_LAG_SECONDS)]
+    return idle if messages + (facts.dead or 0) < len(idle) / 2 else []
+
+
+def _rows_with_messages(facts: QueueFacts, rows: Iterable[InboxRow]) -> list[InboxRow]:
+    lost = {row.key for row in _rows_without_messages(facts, at=facts.now, messages=facts.waiting)}
+    return [row for row in rows if row.key not in lost]
+
+
+def handler_hangs(facts: QueueFacts) -> Iterator[Finding]:
+    """Report messages whose lease has expired, or whose last attempt crashed or hit its deadline."""
+    if _stuck_rows(facts):
+        return  # reported by `stuck_messages`
+    if count := sum(_did_not_return(row) or is_overdue(row, facts.now) for row in facts.rows):
+        yield Finding(
+            f"the handler hangs or crashes on {counted(count, 'message')}",
+            suggest("inbox list", selector=facts.functions.selector),
+        )
+
+
+def _did_not_return(row: InboxRow) -> bool:
+    code_predates_redrive = row.redriven and row.state == "IN_PROGRESS" and row.attempts <= 1
+    return row.last_code in _HANDLER_DID_NOT_RETURN and not code_predates_redrive
+
+
+def blocked_groups(facts: QueueFacts) -> Iterator[Finding]:
+    """Report FIFO groups that are blocked by a failed message, because the consumer has no dead-letter queue.
+
+    The blocking message was either rejected or has used up its attempts.
+    """
+    if blocking := _blocking_rows(facts):
+        yield Finding(
+            f"{counted(len(blocking), 'message group is', 'message groups are')} blocked",
+            suggest("inbox list --state FAILED", selector=facts.functions.selector),
+            causes=inbox_causes(blocking),
+            messages=len(blocking),
+        )
+
+
+def _blocking_rows(facts: QueueFacts) -> list[InboxRow]:
+    return [row for row in _failed_rows(facts) if blocks_its_group(row, facts.settings)]
+
+
+def _failed_rows(facts: QueueFacts) -> list[InboxRow]:
+    return [row for row in facts.rows if row.state == "FAILED" and not is_paused(row) and row.last_code != RERUN]
+
+
+def retried_messages(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note about failed messages that are waiting for their next attempt."""
+    if facts.waiting == 0:
+        return  # reported by `lost_messages`, once the count can be trusted
+    reported = {row.key for row in _stuck_rows(facts) + _blocking_rows(facts) + _waiting_rows(facts)}
+    if retried := [row for row in _rows_with_messages(facts, _failed_rows(facts)) if row.key not in reported]:
+        yield RetryNote(
+            f"{counted(len(retried), 'message')} failed and will be retried",
+            suggest("inbox list --state FAILED", selector=facts.functions.selector),
+            severity="note",
+            causes=inbox_causes(retried),
+            messages=len(retried),
+        )
+
+
+def running_retries(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note about failed messages whose next attempt is running."""
+    running = [row for row in facts.rows if row.state == "IN_PROGRESS" and not is_overdue(row, facts.now)]
+    if retried := [row for row in running if row.attempts > 1 and row.last_code not in {PAUSED, RERUN, WAITING}]:
+        yield RetryNote(
+            f"{_messages_are(len(retried))} being retried now",
+            suggest("inbox list --state IN_PROGRESS", selector=facts.functions.selector),
+            severity="note",
+            causes=inbox_causes(replace(row, state="FAILED") for row in retried),
+            messages=len(retried),
+        )
+
+
+def waiting_handlers(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note about messages whose handler raised `RetryLater` with ``waiting=True``."""
+    if waiting := _rows_with_messages(facts, _waiting_rows(facts)):
+        yield Finding(
+            f"{_messages_are(len(waiting))} waiting at the handler's request",
+            suggest("inbox list", reason=WAITING, selector=facts.functions.selector),
+            severity="note",
+        )
+
+
+def _waiting_rows(facts: QueueFacts) -> list[InboxRow]:
+    blocking = {row.key for row in _blocking_rows(facts)}  # a handler's own error can have the same code
+    return [row for row in facts.rows if is_waiting(row) and row.key not in blocking]
+
+
+def paused_loads(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note about paused loads, which resume when their messages are next delivered."""
+    if paused := _rows_with_messages(facts, filter(is_paused, facts.rows)):
+        yield Finding(
+            f"{counted(len(paused), 'load is', 'loads are')} paused until the next delivery",
+            suggest("inbox list --reason Paused", selector=facts.functions.selector),
+            severity="note",
+        )
+
+
+def old_messages(facts: QueueFacts) -> Iterator[Finding]:
+    """Report that the oldest message is older than ``--stuck-after``.
+
+    The finding is only a note if a worker is currently processing every message in the queue.
+    """
+    if _stuck_rows(facts):
+        return  # reported by `stuck_messages`
+    age = facts.oldest_seconds or 0
+    if not facts.waiting or age <= facts.stuck_after or facts.continues_by is not None:
+        return
+    command = next_steps.read_log(facts.functions.first, facts.functions.selector)
+    if facts.functions.first is None and facts.leased >= facts.waiting:
+        yield Finding(f"{counted(facts.waiting, 'long job is', 'long jobs are')} running", command, severity="note")
+    else:
+        yield Finding(f"{_messages_are(facts.waiting)} waiting, the oldest for {format_duration(age)}", command)
+
+
+def backlog(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note on how to raise throughput, if the consumer completes messages but has fallen behind."""
+    has_untried_messages = facts.queue is not None and facts.queue.visible > len(_failed_rows(facts))
+    if not (has_untried_messages and any(facts.metrics.done[-_QUIET_MINUTES:]) and any(old_messages(facts))):
+        return
+    if facts.functions.first is None:
+        remedies = "run more workers, or give each more threads if the handler is thread-safe"
+    elif facts.settings.one_message:
+        remedies = "raise max_concurrency, or set batch_size=10 to use threads if the handler is thread-safe"
+    elif facts.settings.concurrency == 1:
+        remedies = "raise max_concurrency, or set batch_size and concurrent_records to 10 if the handler is thread-safe"
+    else:
+        remedies = "raise max_concurrency (batches already run on threads)"
+    if is_fifo(facts.settings.queue_url):
+        remedies += "; each message group is still processed one message at a time"
+    yield Finding(f"to clear the backlog faster, {remedies}", severity="note")
+
+
+def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
+    """Report messages in the dead-letter queue, with their most frequent causes according to the inbox.
+
+    Inbox rows outlive messages that expired or were purged or archived. If there are more rows than messages, only the
+    newest rows are used, and the counts are marked as estimates. The counts are also estimates if only some rows were
+    read.
+    """
+    if not facts.dead:
+        return
+    command = suggest("dlq list", selector=facts.functions.selector)
+    rows = sorted((row for row in facts.dead_rows if row.last_code != DELETED), key=attrgetter("updated_at"))
+    causes = inbox_causes(rows[-facts.dead :], estimated=len(rows) > facts.dead)
+    is_sample = len(facts.dead_rows) >= MAX_ROWS
+    if is_sample and facts.dead <= len(facts.dead_rows):
+        causes = ()  # the oldest rows were read, and they may all be from an earlier incident
+    elif is_sample and rows:
+        causes = extrapolated(causes, sample=len(rows), total=facts.dead)
+    yield Finding(f"dead-lettered messages: {facts.dead}", command, causes=causes, messages=facts.dead)
+
+
+def archived_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note about the messages that have moved from the dead-letter queue to its archive."""
+    if facts.archived:
+        at_least = "at least " if facts.archived >= MAX_ROWS else ""
+        messages = counted(facts.archived, "dead-lettered message is", "dead-lettered messages are")
+        bucket = None if isinstance(facts.settings, ConsumerSettings) else facts.archive_bucket  # an ingest's is opt-in
+        command = suggest("dlq list", selector=facts.functions.selector, archive_bucket=bucket)
+        yield Finding(f"{at_least}{messages} waiting in the archive", command, severity="note")
+
+
+def moved_messages(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note if there are idle events, and more dead letters than the consumer has recorded."""
+    recorded = sum(row.last_code != DELETED for row in facts.dead_rows)
+    has_others = len(facts.dead_rows) < MAX_ROWS and (facts.dead or 0) + (facts.archived or 0) > recorded
+    if has_others and any(is_stuck(row, facts.now, after_seconds=_COUNT_LAG_SECONDS) for row in facts.rows):
+        yield Finding(MAY_BE_MOVED, suggest("dlq list --messages", selector=facts.functions.selector), severity="note")
+
+
+def expired_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note about dead-lettered events whose messages have expired from the dead-letter queue.
+
+    Messages that are still in an archive aren't counted.
+    """
+    if facts.dlq is None:
+        return
+    ages = [facts.now - row.updated_at for row in facts.dead_rows if is_dead_letter(row) and row.ttl > facts.now]
+    count = sum(age >= facts.dlq.retention_seconds for age in ages) - (facts.archived or 0)
+    if count > 0:
+        events = counted(count, "dead-lettered event was", "dead-lettered events were")
+        fate = "expired or moved to an archive" if facts.archived is None else "expired from the dead-letter queue"
+        command = f"find --before {iso(facts.now - facts.dlq.retention_seconds + 1)}"
+        yield Finding(
+            f"{events} never processed, and {fate}",
+            suggest(command, selector=facts.functions.selector),
+            severity="note",
+        )
+
+
+def _messages_are(count: int) -> str:
+    return counted(count, "message is", "messages are")
+
+
+# --- Outboxes -------------------------------------------------------------------------------------------------------
+
+
+def check_outbox(facts: OutboxFacts) -> Iterator[Finding]:
+    """Yield all findings about an outbox."""
+    yield from check_functions(facts.functions)
+    yield from _as_lower_bounds(failed_outbox_rows(facts), facts.failed_rows)
+    yield from _as_lower_bounds(late_outbox_rows(facts), facts.pending_rows)
+    yield from _as_lower_bounds(retried_outbox_rows(facts), facts.pending_rows)
+
+
+def failed_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
+    """Report outbox rows that the relay has given up on."""
+    if failed := facts.failed_rows:
+        yield Finding(
+            f"{counted(len(failed), 'committed message')} cannot be sent",
+            suggest("outbox list", selector=facts.functions.selector),
+            causes=outbox_causes(failed),
+            messages=len(failed),
+        )
+
+
+def late_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
+    """Report outbox rows that have been pending for longer than `MAX_LAG_SECONDS`."""
+    if late := [row for row in facts.pending_rows if is_left_unsent(row, facts.now)]:
+        yield Finding(
+            _not_sent(len(late)),
+            suggest("outbox list --state PENDING", selector=facts.functions.selector),
+            causes=outbox_causes(late),
+            messages=len(late),
+        )
+
+
+def retried_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
+    """Yield a note about outbox rows that failed to send and will be retried, but aren't late yet."""
+    if retried := [row for row in facts.pending_rows if row.last_code and not is_left_unsent(row, facts.now)]:
+        yield RetryNote(
+            f"{counted(len(retried), 'committed message')} could not be sent and will be retried",
+            suggest("outbox list --state PENDING", selector=facts.functions.selector),
+            severity="note",
+            causes=outbox_causes(retried),
+            messages=len(retried),
+        )
+
+
+def _not_sent(count: int) -> str:
+    return f"{counted(count, 'committed message has', 'committed messages have')} not been sent"
+
+
+# --- Webhooks, alarms and databases ---------------------------------------------------------------------------------
+
+
+def failing_endpoint(endpoint: Endpoint, selector: str) -> Iterator[Finding]:
+    """Report a webhook endpoint whose circuit breaker is open."""
+    if endpoint.failures >= FAILURES:
+        yield Finding(
+            f"{endpoint.failures:,} deliveries in a row failed, the last one with {endpoint.last_answer}",
+            suggest("webhooks list --failing", selector=selector),
+        )
+
+
+def active_alarms(alarms: Iterable[Alarm]) -> Iterator[Finding]:
+    """Report each alarm that is in the ALARM state, with a link to its runbook section."""
+    for alarm in alarms:
+        yield Finding(f"{alarm.name} is in ALARM", f"read {alarm.runbook}")
+
+
+def held_locks(holders: Iterable[LockHolder]) -> Iterator[Finding]:
+    """Report each PostgreSQL session that is blocking handlers by holding a lock."""
+    for holder in holders:
+        session = f"process {holder.pid} ({holder.user}, {holder.application or 'no application'})"
+        yield Finding(
+            f"{counted(holder.waiting, 'transaction waits', 'transactions wait')} for a lock of {session}",
+            f"psql -c 'SELECT pg_terminate_backend({holder.pid})'",
+        )
+
+
+# --- What removed components have left behind -----------------------------------------------------------------------
+
+
+def unread_queue(queue: Queue, metrics: Metrics) -> Iterator[Finding]:
+    """Report messages in a queue that no deployment uses, unless some other program is deleting them."""
+    if queue.total and not any(metrics.deleted):
+        what = f"{_messages_are(queue.total)} waiting, and no deployed consumer reads this queue"
+        yield Finding(what, next_steps.receive_from(queue.url))
+
+
+def is_left_unsent(row: OutboxRow, now: float) -> bool:
+    """Return whether an outbox row has failed, or has been pending for longer than `MAX_LAG_SECONDS`."""
+    return row.state != "PENDING" or now - row.staged_at > MAX_LAG_SECONDS
+
+
+def removed_destination(unsent: int) -> Iterator[Finding]:
+    """Report unsent rows in a shared outbox table, when no deployed outbox has their destination."""
+    yield Finding(f"{_not_sent(unsent)}, because no deployed outbox has this destination. Fix: add it again")
+
+
+def renamed_consumer(deployed_names: Iterable[str]) -> Iterator[Finding]:
+    """Yield a note about inbox rows that belong to no deployed consumer.
+
+    The consumer that wrote the rows may have been renamed. Or it may be a worker that runs outside Lambda, where
+    ``status`` didn't find it.
+    """
+    yield Finding(
+        f"has rows in the inbox of {', '.join(sorted(deployed_names))}, but no function. If it was renamed, duplicates "
+        "and redriven messages of its completed events are processed again",
+        severity="note",
+    )

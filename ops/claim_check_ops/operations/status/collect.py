@@ -1,0 +1,557 @@
+"""Reads the state of all deployed components from AWS, and runs `checks` on it."""
+
+from __future__ import annotations
+
+import heapq
+import os
+import re
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from itertools import chain, islice
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.aws import wiring
+from claim_check.aws.account import is_not_found
+from claim_check.dead_letters.bucket import S3DeadLetterArchive
+from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.inbox.message_copies import without_copy
+from claim_check.inbox.rows import SKIPPED, UNFINISHED
+from claim_check.messages.delivery import queue_name
+from claim_check.outbox.rows import own_destinations
+from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
+from claim_check.spec.backoff import DEFAULT_BACKOFF
+from claim_check.spec.tables import is_database_url
+from claim_check.webhooks.table import DynamoDbEndpoints
+from claim_check_ops.discovery.deployments import (
+    COMPONENT_KINDS,
+    ComponentSettings,
+    archive_bucket,
+    deployed,
+    selector,
+    settings_of,
+)
+from claim_check_ops.discovery.file_routes import RouteFault, route_faults
+from claim_check_ops.discovery.inventory import (
+    DeployedFunction,
+    Inventory,
+    current_inventory,
+    unreadable,
+    why_unreadable,
+)
+from claim_check_ops.operations.dlq.announcement import Running, running
+from claim_check_ops.operations.events import lookup
+from claim_check_ops.operations.events.completed_rows import some_completed_rows
+from claim_check_ops.operations.status import checks
+from claim_check_ops.operations.status.facts import (
+    MAX_ROWS,
+    WINDOW_MINUTES,
+    Alarm,
+    EventSourceMapping,
+    FunctionFacts,
+    OutboxFacts,
+    QueueFacts,
+)
+from claim_check_ops.operations.status.lock_holders import read_lock_holders
+from claim_check_ops.operations.status.metrics import read_metrics
+from claim_check_ops.operations.status.migrations import pending_migrations
+from claim_check_ops.operations.status.minute_cache import once_a_minute
+from claim_check_ops.operations.status.model import Component, Finding, Status
+from claim_check_ops.operations.status.parallel import ParallelReads
+from claim_check_ops.shell import aws
+from claim_check_ops.shell.terminal import iso
+
+if TYPE_CHECKING:
+    from mypy_boto3_cloudwatch import CloudWatchClient
+    from mypy_boto3_sqs import SQSClient
+
+    from claim_check.inbox import InboxRow
+    from claim_check.spec.tables import OutboxState
+
+_State = TypeVar("_State")
+_Row = TypeVar("_Row")
+_Deployments: TypeAlias = Sequence[tuple[type[ComponentSettings], Sequence[DeployedFunction]]]
+
+
+MAX_ENDPOINTS: Final = 20
+"""The maximum number of webhook endpoints to show for each table. Those with the most failures are chosen."""
+
+OWN_QUEUE: Final = re.compile(r"-(?!20\d\d[01]\d[0-3]\d)[0-9A-F]{8}(\.fifo)?$")  # a date is no hash
+"""Matches the hash suffix that `MessageQueue` gives to source queue names. CloudFormation names the other queues."""
+
+_ALARM_SECTION: Final = "#alarm-"
+"""The marker that identifies the constructs' alarms, whose descriptions end with a link to a runbook section."""
+
+_UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Region:
+    """The AWS clients and Region-wide data that are needed to read a component's state.
+
+    ``mappings`` is None if the event source mappings couldn't be read.
+    """
+
+    sqs: SQSClient
+    cloudwatch: CloudWatchClient
+    mappings: Sequence[EventSourceMapping] | None
+    stuck_after: float
+    archive_of: Callable[[str], str | None] = lambda _: None
+    """A function that returns the archive bucket for a dead-letter queue's URL."""
+    is_one_function: bool = False
+    """Whether ``--function`` was passed. Finding an archive lists all functions, so that then needs a reason."""
+
+
+def collect_status(*, consumer: str | None, function: str | None, stuck_after: float) -> Status:
+    """Return the status of one component, or of all."""
+    inventory = current_inventory()
+    deployments = deployed(inventory, os.environ, function=function, consumer=consumer)
+    are_deployed = all(functions[0].deployed_name for _, functions in deployments)
+    whole_account = consumer is None and function is None and are_deployed
+    unread = unreadable(inventory.functions) if whole_account else []
+    cloudwatch = aws.client("cloudwatch")
+    sqs = aws.client("sqs")
+
+    with ParallelReads() as account_reads:
+        account_id = account_reads.start("account", _read_account_id)
+        alarms = account_reads.start("alarms", read_alarms, cloudwatch)
+        mappings = account_reads.start("event source mappings", _read_mappings, inventory)
+    account = account_id.result() or "unknown"
+    region = Region(
+        sqs=sqs,
+        cloudwatch=cloudwatch,
+        mappings=mappings.result(),
+        stuck_after=stuck_after,
+        archive_of=partial(archive_bucket, inventory, os.environ),
+        is_one_function=function is not None,
+    )
+
+    with ParallelReads() as component_reads:
+        started = _start_components(component_reads, deployments, region)
+        if whole_account and not unread:  # an unread function's queues and rows would look like leftovers
+            with suppress(InvalidSetting):  # reported by the component's own read
+                started += _start_leftovers(component_reads, deployments, region)
+    components = [component for read in started for component in read.result() or ()]
+    components += map(_unread_function, unread)
+
+    other_alarms = _add_alarms(components, alarms.result() or ())
+    if whole_account:
+        components += other_alarms
+    if failed_reads := account_reads.failed + component_reads.failed:
+        components.append(Component(kind="account", name=account, findings=list(checks.unknown(failed_reads))))
+    components.sort(key=attrgetter("rank"))
+    return Status(account=account, region=sqs.meta.region_name, at=iso(time.time()), components=components)
+
+
+def _unread_function(function: DeployedFunction) -> Component:
+    finding = Finding(why_unreadable(function), severity="unknown")
+    return Component(kind="function", name=str(function.name), function=function.name, findings=[finding])
+
+
+def _start_components(
+    reads: ParallelReads, deployments: _Deployments, region: Region
+) -> list[Future[list[Component] | None]]:
+    """Start the health checks of the deployed components, such as consumers and outboxes, in background threads.
+
+    Their PostgreSQL databases are also checked, for blocking locks and pending migrations. Each future returns entries
+    for the status report, or None if its read failed.
+    """
+    started = [
+        reads.start(f"{kind.__name__} of {functions[0].deployed_name}", read_component, kind, functions, region)
+        for kind, functions in deployments
+    ]
+    urls = [value for value in _variable_values(deployments) if value.startswith("postgres") and is_database_url(value)]
+    started.append(reads.start("locks", locks, *urls))
+    started.append(reads.start("migrations", pending_migrations, urls))
+    return started
+
+
+def _start_leftovers(
+    reads: ParallelReads, deployments: _Deployments, region: Region
+) -> list[Future[list[Component] | None]]:
+    """Start looking in the background for queues and rows that removed components have left behind."""
+    first_functions = [functions[0] for _, functions in deployments]
+    consumers = settings_of(ConsumerSettings, first_functions)
+    relays = settings_of(RelaySettings, first_functions)
+    used = {queue_name(value) for value in _variable_values(deployments)}
+    started = [reads.start("queues of removed pipelines", unread_queues, region.sqs, region.cloudwatch, used)]
+    for number, table in enumerate({consumer.inbox_table for consumer in consumers}, start=1):
+        started.append(reads.start(f"former consumers of inbox {number}", _former_consumers, table, consumers))
+    for number, table in enumerate({relay.table for relay in relays}, start=1):
+        started.append(reads.start(f"former destinations of outbox {number}", _former_destinations, table, relays))
+    return started
+
+
+def _add_alarms(components: Iterable[Component], alarms: Iterable[Alarm]) -> list[Component]:
+    """Add each alarm to its component's findings, and return new components for alarms that have no component."""
+    by_name = defaultdict[str, list[Alarm]](list)
+    for alarm in alarms:
+        by_name[alarm.component].append(alarm)
+    for component in components:
+        component.findings += checks.active_alarms(by_name.pop(component.name, []))
+    return [
+        Component(kind="alarm", name=name, findings=list(checks.active_alarms(others)))
+        for name, others in by_name.items()
+    ]
+
+
+# --- Deployed components --------------------------------------------------------------------------------------------
+
+
+def read_component(
+    kind: type[ComponentSettings], functions: Sequence[DeployedFunction], region: Region
+) -> list[Component]:
+    """Read and check the component that these functions belong to. For webhooks, each endpoint is a component."""
+    first = functions[0]
+    settings = kind.from_environment(first.variables)
+    option = selector(kind, first)
+    if isinstance(settings, WebhookSettings):
+        return _read_endpoints(settings, first.name, option)
+    name = settings.consumer if isinstance(settings, ConsumerSettings | DeadLetterSettings) else settings.name
+    component = Component(kind=COMPONENT_KINDS[kind].noun, name=settings.service or name, function=first.name)
+    component.worker = first.worker
+    function_names = [function.name for function in functions if function.name]
+    if isinstance(settings, ConsumerSettings | IngestSettings):
+        queue_facts = _read_queue(settings, component.name, function_names, region, option)
+        queue_facts = replace(queue_facts, log_group=first.log_group, continues_by=_read_skips(queue_facts))
+        _set_queue_numbers(component, queue_facts)
+        findings = checks.check_queue(queue_facts)
+    elif isinstance(settings, RelaySettings):
+        outbox_facts = _read_outbox(settings, function_names, region, option)
+        _set_outbox_numbers(component, outbox_facts)
+        findings = checks.check_outbox(outbox_facts)
+    else:
+        findings = checks.check_functions(_read_scheduled_functions(function_names, region))
+    component.findings = sorted(findings, key=attrgetter("severity"))
+    return [component]
+
+
+def _read_queue(
+    settings: ConsumerSettings | IngestSettings, service: str, functions: Sequence[str], region: Region, option: str
+) -> QueueFacts:
+    name_of_queue = queue_name(settings.queue_url)
+    dlq_name = queue_name(settings.dlq_url or "")
+    with ParallelReads() as reads:
+        metrics = reads.start(
+            "metrics", read_metrics, region.cloudwatch, functions, queue=name_of_queue, dlq=dlq_name, service=service
+        )
+        queue = reads.start("queue", aws.get_queue, region.sqs, settings.queue_url)
+        dlq = reads.start("dead-letter queue", _read_dlq, region.sqs, settings.dlq_url)
+        rows = reads.start("inbox", _read_inbox, settings)
+        redrives = reads.start("redrives", _read_redrives, region.sqs, settings)
+        dead_rows = reads.start("causes of dead-lettered messages", _read_dead_rows, settings, dlq.result())
+        faults = reads.start("route of dropped files", _read_route_faults, settings, queue.result())
+    archived = _count_archived(settings, region) if dead_rows.result() or not region.is_one_function else 0
+    return QueueFacts(
+        settings=settings,
+        functions=FunctionFacts(
+            names=functions,
+            metrics=metrics.result(),
+            mappings=_mappings_between(name_of_queue, functions, region),
+            failed_reads=reads.failed,
+            selector=option,
+        ),
+        queue=queue.result(),
+        dlq=dlq.result(),
+        rows=rows.result() or (),
+        dead_rows=dead_rows.result() or (),
+        archived=archived,
+        archive_bucket=region.archive_of(settings.dlq_url) if archived and settings.dlq_url else None,
+        redrives=redrives.result() or (),
+        route_faults=faults.result() or (),
+        now=time.time(),
+        stuck_after=region.stuck_after,
+    )
+
+
+def _read_skips(facts: QueueFacts) -> float | None:
+    """Return the time by which the messages of recently skipped events will have left the queue.
+
+    ``inbox skip`` only changes an event's inbox row. The message stays in the queue until SQS delivers it again, and
+    the consumer then deletes it.
+
+    Returns None if no event was skipped recently. Also returns None, without scanning the inbox, unless the queue looks
+    stalled and a skip could be the reason.
+    """
+    settings = facts.settings
+    if not isinstance(settings, ConsumerSettings) or not checks.skip_could_explain(facts):
+        return None
+    store = wiring.inbox_table(settings.inbox_table)
+    delay = DEFAULT_BACKOFF.cap
+    rows = some_completed_rows(store, settings.consumer, after=facts.now - delay, max_rows=lookup.MAX_ROWS)
+    return max((row.updated_at + delay for row in rows if row.last_code == SKIPPED), default=None)
+
+
+def _read_dlq(sqs: SQSClient, url: str | None) -> aws.Queue | None:
+    if url is None:
+        return None
+    return aws.get_queue(sqs, url)
+
+
+def _read_inbox(settings: ConsumerSettings | IngestSettings) -> list[InboxRow]:
+    if not isinstance(settings, ConsumerSettings):
+        return []
+    store = wiring.inbox_table(settings.inbox_table)
+    return _rows_in(UNFINISHED, lambda state: store.open_rows(settings.consumer, state=state))
+
+
+def _read_dead_rows(settings: ConsumerSettings | IngestSettings, dlq: aws.Queue | None) -> list[InboxRow]:
+    """Read the inbox rows of dead-lettered events.
+
+    Receiving from the dead-letter queue would hide messages from a redrive, but reading the rows doesn't.
+    """
+    if not isinstance(settings, ConsumerSettings) or dlq is None:
+        return []
+    try:
+        rows = wiring.inbox_table(settings.inbox_table).open_rows(settings.consumer, state="DEAD_LETTERED")
+        return [without_copy(row) for row in islice(rows, MAX_ROWS)]
+    except ClaimCheckError:
+        if dlq.total:
+            raise
+        return []  # with an empty DLQ, these rows could only produce a note
+
+
+def _count_archived(settings: ConsumerSettings | IngestSettings, region: Region) -> int | None:
+    """Count a DLQ's archived messages, or return None on failure, since permission to read the archive is optional."""
+    dlq_url = settings.dlq_url
+    if dlq_url is None:
+        return 0
+    try:
+        bucket = region.archive_of(dlq_url)
+        return S3DeadLetterArchive(aws.client("s3"), bucket).count(queue_name(dlq_url), MAX_ROWS) if bucket else 0
+    except (ClaimCheckError, ClientError, BotoCoreError):
+        return None
+
+
+def _read_route_faults(settings: ConsumerSettings | IngestSettings, queue: aws.Queue | None) -> list[RouteFault]:
+    if not isinstance(settings, ConsumerSettings) or not settings.load_from or queue is None:
+        return []
+    return route_faults(queue.arn, settings.load_from)
+
+
+def _read_redrives(sqs: SQSClient, settings: ConsumerSettings | IngestSettings) -> list[Running]:
+    if not settings.dlq_url:
+        return []
+    return redrives_of(sqs, settings.dlq_url)
+
+
+def redrives_of(sqs: SQSClient, dlq_url: str) -> list[Running]:
+    """Return a DLQ's running redrives. Return an empty list if the ``sqs:ListQueueTags`` permission is missing."""
+    try:
+        return running(sqs, dlq_url, now=time.time())
+    except ClientError:
+        return []
+
+
+def _set_queue_numbers(component: Component, facts: QueueFacts) -> None:
+    metrics = facts.metrics
+    component.waiting = facts.waiting
+    component.dead = facts.dead
+    component.oldest_seconds = facts.oldest_seconds
+    component.in_per_minute = _per_minute(metrics.sent)
+    component.out_per_minute = _per_minute(metrics.done)
+    curves = {"in": metrics.sent, "waiting": metrics.visible, "done": metrics.done, "dead": metrics.dead}
+    component.curves = {title: list(minutes) for title, minutes in curves.items() if minutes}
+
+
+def _per_minute(minutes: Sequence[float]) -> float | None:
+    if not minutes:
+        return None
+    return sum(minutes) / WINDOW_MINUTES
+
+
+def _read_outbox(settings: RelaySettings, functions: Sequence[str], region: Region, option: str) -> OutboxFacts:
+    store = wiring.outbox_table(settings.table)
+    destinations = own_destinations(store, settings)
+    with ParallelReads() as reads:
+        metrics = reads.start("metrics", read_metrics, region.cloudwatch, functions)
+        rows = reads.start("rows", lambda: _rows_in(_UNSENT, lambda state: store.open_rows(state, destinations)))
+    mappings = None
+    if "://" not in settings.table:  # only DynamoDB has a stream
+        mappings = _mappings_between(settings.table, functions, region)
+    return OutboxFacts(
+        functions=FunctionFacts(
+            names=functions, metrics=metrics.result(), mappings=mappings, failed_reads=reads.failed, selector=option
+        ),
+        rows=rows.result(),
+        now=time.time(),
+    )
+
+
+def _set_outbox_numbers(component: Component, facts: OutboxFacts) -> None:
+    if facts.rows is not None:
+        component.waiting = len(facts.pending_ages)
+        component.dead = facts.failed
+        component.oldest_seconds = max(facts.pending_ages, default=None)
+
+
+def _read_scheduled_functions(functions: Sequence[str], region: Region) -> FunctionFacts:
+    with ParallelReads() as reads:
+        metrics = reads.start("metrics", read_metrics, region.cloudwatch, functions)
+    return FunctionFacts(names=functions, metrics=metrics.result(), mappings=None, failed_reads=reads.failed)
+
+
+def _read_endpoints(settings: WebhookSettings, function: str | None, option: str) -> list[Component]:
+    table = DynamoDbEndpoints(aws.client("dynamodb"), settings.table)
+    endpoints = once_a_minute(
+        settings.table, lambda: heapq.nlargest(MAX_ENDPOINTS, table.every(), key=attrgetter("failures"))
+    )
+    return [
+        Component(
+            kind="webhook",
+            name=f"{endpoint.key}/{endpoint.endpoint_id}",
+            function=function,
+            findings=list(checks.failing_endpoint(endpoint, option)),
+        )
+        for endpoint in endpoints
+    ]
+
+
+def locks(*urls: str, seconds: float = 10) -> list[Component]:
+    """Return a status report entry for each PostgreSQL server on which a lock is blocking handlers.
+
+    Only handlers that have waited for longer than ``seconds`` count.
+    """
+    return [
+        Component(kind="database", name="PostgreSQL", findings=list(checks.held_locks(holders)))
+        for holders in read_lock_holders(urls, seconds=seconds)
+    ]
+
+
+# --- The account ----------------------------------------------------------------------------------------------------
+
+
+def _read_account_id() -> str:
+    return str(aws.client("sts").get_caller_identity()["Account"])
+
+
+def read_alarms(cloudwatch: CloudWatchClient) -> list[Alarm]:
+    """Return the constructs' alarms that are in the ALARM state, except those whose actions are disabled."""
+    alarms = []
+    for alarm in aws.listed(
+        cloudwatch, "describe_alarms", "MetricAlarms", StateValue="ALARM", AlarmTypes=["MetricAlarm"]
+    ):
+        description = alarm.get("AlarmDescription", "")
+        if alarm.get("ActionsEnabled") and _ALARM_SECTION in description:
+            component = description.partition(": ")[0]
+            runbook = description.rpartition(" ")[2]
+            alarms.append(Alarm(name=alarm["AlarmName"], component=component, runbook=runbook))
+    return alarms
+
+
+def _read_mappings(inventory: Inventory) -> list[EventSourceMapping]:
+    """Return the event source mappings in the current account and Region."""
+    return [
+        EventSourceMapping(
+            uuid=mapping["UUID"],
+            function=mapping["FunctionArn"].split(":")[6],
+            source_arn=mapping.get("EventSourceArn", ""),
+            state=mapping.get("State"),
+            batching_seconds=mapping.get("MaximumBatchingWindowInSeconds", 0),
+        )
+        for mapping in inventory.event_source_mappings
+    ]
+
+
+def _mappings_between(source: str, functions: Collection[str], region: Region) -> list[EventSourceMapping] | None:
+    """Return the event source mappings that connect a queue or table to these functions.
+
+    Return None if the mappings couldn't be read, or if there are no functions because the component is a worker.
+    """
+    if region.mappings is None or not functions:
+        return None
+    return [
+        mapping
+        for mapping in region.mappings
+        if mapping.function in functions and source in re.split("[:/]", mapping.source_arn)
+    ]
+
+
+# --- What removed components have left behind -----------------------------------------------------------------------
+
+
+def unread_queues(sqs: SQSClient, cloudwatch: CloudWatchClient, used: Collection[str]) -> list[Component]:
+    """Return the queues that still hold messages after their consumer was removed. ``used`` names the queues in use."""
+    components = []
+    # Without a page size, SQS returns only the first page.
+    for url in aws.listed(sqs, "list_queues", "QueueUrls", PaginationConfig={"PageSize": 1000}):
+        name = queue_name(url)
+        if name in used or not OWN_QUEUE.search(name):
+            continue
+        try:
+            queue = aws.get_queue(sqs, url)
+        except ClaimCheckError as error:
+            if isinstance(error.__cause__, ClientError) and is_not_found(error.__cause__):
+                continue  # SQS still lists a queue for a while after its deletion
+            raise
+        if not queue.total:
+            continue
+        if findings := list(checks.unread_queue(queue, read_metrics(cloudwatch, queue=name))):
+            components.append(Component(kind="queue", name=name, waiting=queue.total, findings=findings))
+    return components
+
+
+def _former_consumers(table: str, consumers: Iterable[ConsumerSettings]) -> list[Component]:
+    """Return a status report entry for each consumer that is no longer deployed, but still has rows in an inbox."""
+    present = {consumer.consumer for consumer in consumers if _address(consumer.inbox_table) == _address(table)}
+    try:
+        names = wiring.inbox_table(table).consumers(rows=100) - present
+    except ClaimCheckError:  # `grant_operator` doesn't allow scans, and other checks report an unreachable inbox
+        return []
+    return [Component(kind="consumer", name=name, findings=list(checks.renamed_consumer(present))) for name in names]
+
+
+def _former_destinations(table: str, relays: Iterable[RelaySettings]) -> list[Component]:
+    """Return a status report entry for each removed outbox destination that still has overdue messages.
+
+    Only a shared outbox table is checked. A destination counts as removed if no deployed relay sends to it.
+    """
+    store = wiring.outbox_table(table)
+    if not store.shared:
+        return []
+    present = {name for relay in relays if _address(relay.table) == _address(table) for name in relay.destinations}
+    now = time.time()
+    unsent = Counter(
+        row.destination
+        for row in _rows_in(_UNSENT, store.open_rows)
+        if row.destination not in present and checks.is_left_unsent(row, now)
+    )
+    return [
+        Component(
+            kind="outbox", name=f"destination {name}", dead=count, findings=list(checks.removed_destination(count))
+        )
+        for name, count in unsent.items()
+    ]
+
+
+# --- Helpers --------------------------------------------------------------------------------------------------------
+
+
+def _rows_in(states: Sequence[_State], read: Callable[[_State], Iterable[_Row]]) -> list[_Row]:
+    """Read up to `MAX_ROWS` rows in each state, in parallel."""
+
+    def first_rows(state: _State) -> list[_Row]:
+        return list(islice(read(state), MAX_ROWS))
+
+    with ThreadPoolExecutor(len(states)) as pool:
+        return list(chain.from_iterable(pool.map(first_rows, states)))
+
+
+def _address(table: str) -> str:
+    """Return a table's name, or a database's URL without the login and options, which can differ between its users.
+
+    A URL without a host is returned in full, because only its options, such as a secret's ARN, identify the server.
+    """
+    address = re.sub(r"(?<=://)[^/]*@", "", table.partition("?")[0])
+    return address if re.search(r"://[^/:]", address) else table
+
+
+def _variable_values(deployments: _Deployments) -> set[str]:
+    return {value for _, functions in deployments for value in functions[0].variables.values()}

@@ -1,0 +1,281 @@
+"""The data that `collect` reads from AWS and `checks` evaluates. A value is None if it couldn't be read."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import timedelta
+from itertools import zip_longest
+from typing import TYPE_CHECKING, Final
+
+from claim_check.inbox.rows import can_be_rerun, is_paused
+
+if TYPE_CHECKING:
+    from claim_check.inbox import InboxRow
+    from claim_check.outbox.rows import OutboxRow
+    from claim_check.settings import ConsumerSettings, IngestSettings
+    from claim_check_ops.discovery.file_routes import RouteFault
+    from claim_check_ops.operations.dlq.announcement import Running
+    from claim_check_ops.shell.aws import Queue
+
+MAX_ROWS: Final = 1000
+"""The maximum number of rows to read from a table for each state. It's enough to spot problems, and is fast."""
+
+WINDOW: Final = timedelta(minutes=10)
+"""How far back metrics are read. AWS reports them every minute, except for idle queues and functions."""
+
+WINDOW_MINUTES: Final = WINDOW // timedelta(minutes=1)
+
+
+@dataclass(frozen=True, slots=True)
+class FailedRead:
+    """A read that failed: what was being read, and the error message."""
+
+    what: str
+    error: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Metrics:
+    """CloudWatch metrics with one value per minute, from the start of the `WINDOW` to the last minute with data.
+
+    Attributes:
+        errors: Failed invocations, keyed by function name.
+        dropped_invocations: Invocations that Lambda dropped as a recursive loop, keyed by function name.
+        sent: Messages sent to the queue.
+        deleted: Messages deleted from the queue.
+        received: Messages returned by polls.
+        empty_receives: Polls that returned no message.
+        oldest_age: The age of the oldest message, in seconds.
+        visible: Messages available to be received.
+        in_flight: Messages received but not yet deleted.
+        dead: Messages in the dead-letter queue.
+        dead_lettered: Messages that the consumer sent to the dead-letter queue and then deleted. Messages that SQS
+            moves itself aren't counted here or in ``deleted``.
+        self_triggered: Messages for which the handler published to its own queue.
+    """
+
+    errors: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    dropped_invocations: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    sent: Sequence[float] = ()
+    deleted: Sequence[float] = ()
+    received: Sequence[float] = ()
+    empty_receives: Sequence[float] = ()
+    oldest_age: Sequence[float] = ()
+    visible: Sequence[float] = ()
+    in_flight: Sequence[float] = ()
+    dead: Sequence[float] = ()
+    dead_lettered: Sequence[float] = ()
+    self_triggered: Sequence[float] = ()
+
+    @property
+    def depths(self) -> list[float]:
+        """The number of visible and in-flight messages in each minute."""
+        return [visible + hidden for visible, hidden in zip_longest(self.visible, self.in_flight, fillvalue=0.0)]
+
+    @property
+    def done(self) -> list[float]:
+        """The number of messages deleted in each minute, not counting the dead-lettered ones.
+
+        A message can be dead-lettered in one minute and deleted in the next. So if a minute has more dead-lettered
+        messages than deletions, the excess is subtracted from the next minute.
+        """
+        minutes = []
+        carried = 0.0
+        for deleted, dead_lettered in zip_longest(self.deleted, self.dead_lettered, fillvalue=0.0):
+            balance = deleted - dead_lettered - carried
+            minutes.append(max(0.0, balance))
+            carried = min(dead_lettered, max(0.0, -balance))
+        return minutes[: len(self.deleted)]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EventSourceMapping:
+    """A Lambda event source mapping, which connects a queue or stream to a function."""
+
+    uuid: str
+    function: str
+    source_arn: str
+    state: str | None
+    batching_seconds: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FunctionFacts:
+    """What ``claim-check status`` has read from AWS about the Lambda functions of one component.
+
+    A component is anything that gets its own line in the status report, such as a consumer or an outbox.
+
+    Attributes:
+        names: The function names. Empty for a worker, which runs outside Lambda.
+        mappings: The event source mappings that connect the component's queue or stream to the functions. None if they
+            couldn't be read, or if there is nothing to poll.
+        failed_reads: The AWS reads that failed for this component.
+        selector: The CLI option that selects the component in suggested commands.
+    """
+
+    names: Sequence[str]
+    metrics: Metrics | None
+    mappings: Sequence[EventSourceMapping] | None
+    failed_reads: Sequence[FailedRead]
+    selector: str = ""
+
+    @property
+    def first(self) -> str | None:
+        """The name of the component's first Lambda function, or None if the component runs outside Lambda.
+
+        When ``claim-check status`` reports a problem, it suggests reading this function's logs.
+        """
+        return next(iter(self.names), None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueueFacts:
+    """What ``claim-check status`` has read from AWS about a consumer or an S3 ingest, including its queues.
+
+    Attributes:
+        rows: The unfinished inbox rows. Empty for an S3 ingest, which has no inbox.
+        dead_rows: The dead-lettered inbox rows.
+        archived: The number of messages in the dead-letter queue's archive, or None if they couldn't be counted.
+        route_faults: The problems that stop S3's notifications of uploaded files from reaching the queue.
+        log_group: A worker's log group, if known.
+        continues_by: The time by which a recently skipped message's FIFO group will resume, in epoch seconds.
+        now: When these facts were read, in epoch seconds.
+        stuck_after: The seconds after which a message counts as too old, and unfinished work as stuck.
+    """
+
+    settings: ConsumerSettings | IngestSettings
+    functions: FunctionFacts
+    queue: Queue | None
+    dlq: Queue | None
+    rows: Sequence[InboxRow]
+    redrives: Sequence[Running]
+    now: float
+    stuck_after: float
+    dead_rows: Sequence[InboxRow] = ()
+    archived: int | None = 0
+    archive_bucket: str | None = None
+    route_faults: Sequence[RouteFault] = ()
+    log_group: str | None = None
+    continues_by: float | None = None
+
+    @property
+    def metrics(self) -> Metrics:
+        """The component's metrics, which are empty if they couldn't be read."""
+        return self.functions.metrics or Metrics()
+
+    @property
+    def waiting(self) -> int | None:
+        """The total number of messages in the queue."""
+        return self.queue.total if self.queue else None
+
+    @property
+    def dead(self) -> int | None:
+        """The total number of messages in the dead-letter queue."""
+        return self.dlq.total if self.dlq else None
+
+    @property
+    def last_reported(self) -> tuple[float, float] | None:
+        """The start of the latest minute with metrics, in epoch seconds, and the peak queue depth in that minute."""
+        depths = self.metrics.depths
+        if not depths:
+            return None
+        first_minute = (self.now - WINDOW.total_seconds()) // 60
+        return 60 * (first_minute + len(depths) - 1), depths[-1]
+
+    @property
+    def leased(self) -> int:
+        """The number of messages that a handler currently holds a lease on."""
+        return sum(row.state != "FAILED" and row.lease_until > self.now for row in self.rows)
+
+    @property
+    def unpolled_minutes(self) -> int:
+        """The number of consecutive minutes in which messages were available, but nothing polled or processed them.
+
+        A worker also stops polling when all of its threads are busy, and those minutes aren't counted. Either of these
+        signs shows that a worker is busy:
+
+        - The worker holds a lease.
+        - Some in-flight messages aren't waiting for a retry, so they're presumably being processed.
+        """
+        if self.queue is None or not self.queue.visible or self.leased or self.queue.in_flight > len(self.rows):
+            return 0
+        metrics = self.metrics
+        series = metrics.visible, metrics.in_flight, metrics.received, metrics.empty_receives
+        minutes = 0
+        for minute, (visible, in_flight, *polls) in enumerate(zip_longest(*series, fillvalue=0.0)):
+            if any(polls) or in_flight > len(self.rows):
+                minutes = 0
+            elif minute < min(len(metrics.visible), WINDOW_MINUTES):  # only count complete minutes with data
+                minutes = minutes + 1 if visible else 0
+        return minutes
+
+    @property
+    def row_ages(self) -> list[float]:
+        """How long the message of each unfinished row has been in the queue."""
+        return [self.now - _queued_since(row) for row in self.rows]
+
+    @property
+    def oldest_seconds(self) -> float | None:
+        """The age of the oldest message, according to the inbox rows and the latest queue metric."""
+        return max([*self.row_ages, *self.metrics.oldest_age[-1:]], default=None)
+
+
+def _queued_since(row: InboxRow) -> float:
+    """Estimate when a row's message was sent. A row doesn't record when it was redriven, so its last change is used.
+
+    One that has failed again, or is waiting, keeps its whole age, or else its retries would make it look new forever.
+    """
+    has_failed = row.state == "FAILED" and not is_paused(row)
+    return row.updated_at if can_be_rerun(row) or (row.redriven and not has_failed) else row.first_seen_at
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OutboxFacts:
+    """The data that ``status`` reads to check an outbox's health.
+
+    It covers the outbox's Lambda functions and its unsent rows, both pending and failed.
+    """
+
+    functions: FunctionFacts
+    rows: Sequence[OutboxRow] | None
+    now: float
+
+    @property
+    def pending_ages(self) -> list[float]:
+        """The age of each pending row, in seconds."""
+        return [self.now - row.staged_at for row in self.pending_rows]
+
+    @property
+    def pending_rows(self) -> list[OutboxRow]:
+        """The rows that are waiting to be sent."""
+        return [row for row in self.rows or () if row.state == "PENDING"]
+
+    @property
+    def failed_rows(self) -> list[OutboxRow]:
+        """The rows that the relay has given up on."""
+        return [row for row in self.rows or () if row.state != "PENDING"]
+
+    @property
+    def failed(self) -> int:
+        """The number of rows that the relay has given up on."""
+        return len(self.failed_rows)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Alarm:
+    """A firing CloudWatch alarm, with the name of its component and a link to its runbook section."""
+
+    name: str
+    component: str
+    runbook: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LockHolder:
+    """A PostgreSQL session, and the number of handler transactions that are waiting for its locks."""
+
+    pid: int
+    user: str
+    application: str
+    waiting: int

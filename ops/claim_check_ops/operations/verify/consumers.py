@@ -1,0 +1,214 @@
+"""Verifies a consumer by sending it test events."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+from claim_check.aws.session import shared
+from claim_check.aws.sqs import SqsQueue
+from claim_check.aws.wiring import inbox_table
+from claim_check.dead_letters.messages import original_message_id
+from claim_check.errors import ErrorCode
+from claim_check.messages.payload_kinds import Claim, Inline
+from claim_check.settings import ConsumerSettings
+from claim_check.spec.object_keys import object_key
+from claim_check.spec.tables import dead_letter_key, inbox_key
+from claim_check_ops.discovery.inventory import DeployedFunction, current_inventory
+from claim_check_ops.discovery.producer_lookup import producer_settings
+from claim_check_ops.discovery.start_check import StartCheck, as_invoked
+from claim_check_ops.operations.dlq.queue import WINDOW, DeadLetterQueue
+from claim_check_ops.operations.verify.checks import Check, Steps, delete_object, noting
+from claim_check_ops.operations.verify.events import TENANT, accepted_event, new_identity, producer_with
+
+if TYPE_CHECKING:
+    from claim_check.inbox import InboxReader, InboxRow
+    from claim_check.publish.sender import Published
+
+_SETTLED: Final = frozenset({"COMPLETED", "DEAD_LETTERED"})
+
+
+_OTHERS_SECONDS: Final = 10
+"""How long to keep looking for test messages in a DLQ, since another command may briefly be hiding them."""
+
+
+def record_of(
+    inbox: InboxReader, *, consumer: str, tenant_id: str, idempotency_key: str | None, sqs_message_id: str | None
+) -> InboxRow | None:
+    """Return the inbox row that records a message's outcome.
+
+    A dead-lettered message can have its own row, separate from the row of its event. If so, return the message's own
+    row.
+    """
+    own = dead_letter_key(sqs_message_id or "")
+    rows = inbox.rows([own, inbox_key(consumer=consumer, tenant_id=tenant_id, idempotency_key=idempotency_key or "")])
+    return rows.get(own) or next(iter(rows.values()), None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SentEvent:
+    """A test event that has been sent toward a consumer.
+
+    Attributes:
+        sqs_message_id: The SQS message ID, or None if the event wasn't sent directly to the consumer's queue.
+        shared: Whether other subscribers to a topic may still need the payload.
+    """
+
+    tenant_id: str
+    idempotency_key: str
+    payload: Inline | Claim
+    sqs_message_id: str | None = None
+    shared: bool = False
+
+
+class ConsumerTest:
+    """The checks for one consumer.
+
+    The test events use a tenant, event type, and content type that the consumer accepts.
+    """
+
+    def __init__(self, function: DeployedFunction) -> None:
+        """Read the consumer's settings, without sending anything."""
+        self.settings = ConsumerSettings.from_environment(function.variables)
+        self.publishing = producer_settings(current_inventory(), function.variables)
+        self.name = self.settings.consumer
+        self._inbox = inbox_table(self.settings.inbox_table)
+        self._start = StartCheck(lambda: as_invoked(function))
+        self._sent: list[SentEvent] = []
+        self._tenant = next(iter(self.settings.tenants), TENANT)
+
+    def checks(self) -> Iterator[Check]:
+        """Yield checks for an inline payload, a payload in S3, and a duplicate event.
+
+        If the consumer has a dead-letter queue, also yield checks for a missing payload and for another tenant's
+        payload.
+        """
+        yield Check(self.name, "small payload", "completed", self._publish(sensitive=False))
+        yield Check(self.name, "payload in S3", "completed", self._publish(sensitive=True))
+        yield Check(self.name, "same event again", "duplicate", self._publish_twice())
+        if self.settings.dlq_url is not None:  # without a DLQ, a failed message would block its group
+            reads = self.settings.payload_access != "none"
+            missing = f"dead-lettered: {ErrorCode.MISSING_PAYLOAD}" if reads else "completed"
+            yield Check(self.name, "missing payload", missing, self._refer_to_nothing(self._tenant))
+            untrusted = f"dead-lettered: {ErrorCode.UNTRUSTED_REFERENCE}"
+            yield Check(self.name, "payload of another tenant", untrusted, self._refer_to_nothing(f"{TENANT}-other"))
+
+    def follow(self, sent: SentEvent) -> Steps:
+        """Poll the inbox until an event is completed or dead-lettered, and register the event for `clean_up`."""
+        self._sent.append(sent)
+        while (row := self._row(sent)) is None:
+            yield "not received"
+            self._start.poll()
+        yield _state_of(row)
+        while row.state not in _SETTLED:
+            row = self._row(sent) or row
+            yield _state_of(row)
+
+    def clean_up(self, left: list[str]) -> None:
+        """Delete the test's payloads, DLQ messages, and dead-lettered inbox rows. Add what remains to ``left``."""
+        dead = {}
+        for sent in self._sent:
+            row = self._row(sent)
+            if row is None or row.state not in _SETTLED:
+                left.append(f"{self.name}: an event that can still be processed, with its payload")
+                continue
+            if row.state == "DEAD_LETTERED":
+                dead[sent.sqs_message_id or row.sqs_message_id] = row.key
+            if not isinstance(sent.payload, Claim):
+                continue
+            if sent.shared:
+                left.append(f"{self.name}: a payload that other subscribers can still read, which expires")
+                continue
+            with noting(left, f"{self.name}: a payload, which expires"):
+                delete_object(sent.payload.bucket, sent.payload.key, sent.payload.version_id)
+        if dead:
+            with noting(left, f"{self.name}: {len(dead)} dead-lettered messages"):
+                if remaining := self._remove_dead_letters(set(dead)):
+                    left.append(f"{self.name}: {len(remaining)} messages that were not found in the dead-letter queue")
+        for key in dead.values():  # otherwise, `claim-check reconcile` would report a missing payload
+            with noting(left, f"{self.name}: the inbox row of a dead-lettered message, which expires"):
+                self._inbox.delete(key)
+
+    def _remove_dead_letters(self, sent: set[str]) -> set[str]:
+        """Delete test messages from the dead-letter queue, and return the IDs of those that couldn't be deleted.
+
+        ``sent`` holds the SQS message IDs that the test messages had in the consumer's queue, before they were
+        dead-lettered.
+        """
+        deadline = time.monotonic() + _OTHERS_SECONDS
+        while sent and time.monotonic() < deadline:
+            with DeadLetterQueue.of(self.settings).reader(set()) as reader:
+                while sent and (taken := reader.take(WINDOW)):
+                    ours = [message for message in taken if original_message_id(message) in sent]
+                    refused = reader.remove(ours)
+                    removed = [message for message in ours if message.sqs_message_id not in refused]
+                    sent -= set(map(original_message_id, removed))
+                    reader.keep()
+        return sent
+
+    # --- Events -----------------------------------------------------------------------------------------------------
+
+    def _publish(self, *, sensitive: bool) -> Steps:
+        event = accepted_event(self.settings, sensitive=sensitive)
+        published = producer_with(self.publishing, new_identity()).publish(event)
+        yield from self.follow(self._sent_event(published))
+
+    def _publish_twice(self) -> Steps:
+        """Publish an event twice, and wait until the consumer has received the duplicate.
+
+        The duplicate's only effect is to extend the inbox row's TTL, so this check waits for the row to change.
+        """
+        event = accepted_event(self.settings)
+        publisher = producer_with(self.publishing, new_identity())
+        first = self._sent_event(publisher.publish(event))
+        yield from self.follow(first)
+        row = self._row(first)
+        completed = time.monotonic()
+        if row is None or row.state != "COMPLETED":
+            return
+        while time.monotonic() - completed < 2:  # noqa: PLR2004 - so the TTL changes despite clock skew
+            yield "not sent again"
+        message = publisher.prepare(event).message
+        if message.deduplication_id is not None:  # or a FIFO queue would drop the duplicate
+            message = replace(message, deduplication_id=uuid.uuid4().hex)
+        SqsQueue(shared().sqs).send_batch(self.settings.queue_url, [message])
+        while self._row(first) == row:
+            yield "not received again"
+        yield "duplicate"
+
+    def _refer_to_nothing(self, tenant_id: str) -> Steps:
+        """Publish an event for ``tenant_id`` whose claim refers to a nonexistent object in the test tenant's prefix."""
+        event = accepted_event(self.settings, tenant_id=tenant_id)
+        identity = new_identity()
+        sha256 = "0" * 64
+        key = object_key(tenant_id=self._tenant, event_type=event.event_type, idempotency_key=identity, sha256=sha256)
+        claim = Claim(
+            bucket=self.settings.bucket, key=key, content_type=event.content_type, content_length=1, sha256=sha256
+        )
+        published = producer_with(self.publishing, identity).publish_claim(event, claim)
+        yield from self.follow(self._sent_event(published))
+
+    def _sent_event(self, published: Published) -> SentEvent:
+        return SentEvent(
+            tenant_id=self._tenant,
+            idempotency_key=published.idempotency_key,
+            payload=published.payload,
+            sqs_message_id=published.sqs_message_id,
+        )
+
+    def _row(self, sent: SentEvent) -> InboxRow | None:
+        return record_of(
+            self._inbox,
+            consumer=self.name,
+            tenant_id=sent.tenant_id,
+            idempotency_key=sent.idempotency_key,
+            sqs_message_id=sent.sqs_message_id,
+        )
+
+
+def _state_of(row: InboxRow) -> str:
+    state = row.state.lower().replace("_", "-")
+    return f"{state}: {row.last_code}" if row.last_code else state

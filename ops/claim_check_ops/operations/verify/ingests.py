@@ -1,0 +1,97 @@
+"""Verifies a deployed `S3Ingest` construct by uploading a test object to its bucket."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from claim_check.aws.bucket_encryption import BucketEncryption
+from claim_check.aws.session import shared
+from claim_check.ingest.ledger import VERIFICATION, LedgerRow
+from claim_check.ingest.table import DynamoDbLedger
+from claim_check.settings import ConsumerSettings, IngestSettings, KeyFilter
+from claim_check_ops.discovery.inventory import DeployedFunction
+from claim_check_ops.discovery.start_check import StartCheck, as_invoked, reading_settings_of
+from claim_check_ops.operations.verify.checks import Check, NotTested, Steps, delete_object
+
+
+class IngestTest:
+    """The check for one ingest.
+
+    Before uploading the test object, the check writes a marker row to the ledger of each ingest that will get it,
+    which tells them not to call their handlers. Only operators can write such a row.
+    """
+
+    def __init__(self, function: DeployedFunction, components: Iterable[tuple[type, DeployedFunction]] = ()) -> None:
+        """Read the settings of a deployed `S3Ingest` function, and choose the S3 key for the test object.
+
+        The test object isn't uploaded yet. ``components`` are those of its stack, which may get the object too.
+
+        Raises:
+            NotTested: A consumer would load the test object.
+        """
+        self._settings = settings = IngestSettings.from_environment(function.variables)
+        self._ledger = DynamoDbLedger(shared().dynamodb, settings.ledger_table)
+        followed = next(iter(settings.filters), KeyFilter())
+        # If a route decodes keys once too often or too seldom, these characters make the ingest miss the object.
+        self._key = f"{followed.prefix}claim-check-verify-+ %41-{uuid.uuid4().hex}{followed.suffix}"
+        tables = {settings.ledger_table, *self._ledger_tables(components)}
+        self._ledgers = [DynamoDbLedger(shared().dynamodb, table) for table in tables]
+        self._start = StartCheck(lambda: as_invoked(function))
+        self._version: str | None = None
+        self.name = settings.name
+
+    def checks(self) -> Iterator[Check]:
+        """Yield one check: that the test object's notification arrives and is applied to the ledger."""
+        yield Check(self.name, "object", "applied", self._put())
+
+    def _ledger_tables(self, components: Iterable[tuple[type, DeployedFunction]]) -> Iterator[str]:
+        """Yield the ledger of each ingest that gets the test object, or raise `NotTested` if a consumer gets it."""
+        bucket = self._settings.bucket
+        for kind, function in components:
+            with reading_settings_of(str(function.deployed_name)):
+                if kind is IngestSettings:
+                    ingest = IngestSettings.from_environment(function.variables)
+                    filters = ingest.filters or [KeyFilter()]
+                    if ingest.bucket == bucket and any(one.matches(self._key) for one in filters):
+                        yield ingest.ledger_table
+                elif kind is ConsumerSettings:
+                    locations = ConsumerSettings.from_environment(function.variables).load_from
+                    if any(location.contains(bucket, self._key) for location in locations):
+                        raise NotTested("its test object would be in a load_from location, and would be loaded")
+
+    def _put(self) -> Steps:
+        marked = self._removed(LedgerRow(bucket=self._settings.bucket, key=self._key, state="DELETED", revision=""))
+        for ledger in self._ledgers:
+            ledger.write(replace(marked, kind=VERIFICATION), seen=None, writes=())
+        s3 = shared().s3
+        answer = BucketEncryption(s3).write(s3.put_object, Bucket=self._settings.bucket, Key=self._key, Body=b"test")
+        self._version = answer.get("VersionId")
+        while (row := self._row(self._ledger)) is None or row.revision == marked.revision:
+            yield "not applied"
+            self._start.poll()
+        yield "applied"
+        # An ingest that applied the object during the cleanup would call its handler for the deletion.
+        while any((row := self._row(ledger)) and row.revision == marked.revision for ledger in self._ledgers):
+            yield "applied"
+
+    def clean_up(self, _: list[str]) -> None:
+        """Delete the test object, after marking it as deleted in the ledger so that S3's delete event has no effect."""
+        if all(map(self._mark_deleted, self._ledgers)):
+            delete_object(self._settings.bucket, self._key, self._version)
+
+    def _mark_deleted(self, ledger: DynamoDbLedger) -> bool:
+        """Return False if the ledger has no marker, which means that the object wasn't uploaded."""
+        while (row := self._row(ledger)) is not None:
+            if ledger.write(self._removed(row), seen=row.revision, writes=()) is None:
+                return True
+        return False
+
+    def _row(self, ledger: DynamoDbLedger) -> LedgerRow | None:
+        return ledger.read(bucket=self._settings.bucket, key=self._key)
+
+    def _removed(self, row: LedgerRow) -> LedgerRow:
+        expires = int(time.time()) + self._settings.tombstone_seconds
+        return replace(row, state="DELETED", revision=str(uuid.uuid4()), exact=False, ttl=expires)
