@@ -11,7 +11,7 @@ from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckFunction, FifoOptions
 from claim_check_ops.cli.init import PROJECT
-from tests.changes.grants import Keys
+from tests.guarantees.changes.grants import Keys
 from tests.support.examples import load
 from tests.support.pages import DOCS, section
 from tests.support.templates import HANDLER, PACKAGE, new_app, new_stack, resources, without_function

@@ -1,4 +1,4 @@
-"""The page on testing a stack. Its included examples run in `test_examples.py` and `tests/alone`."""
+"""The page on testing a stack. Its included examples run in `test_examples.py` and `tests/integration/installs`."""
 
 from aws_cdk.assertions import Template
 

@@ -40,7 +40,7 @@ from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 from claim_check_ops.shell.terminal import iso
 from demo.deployment import is_empty
 from demo.waiting import wait_until
-from tests.incidents.conftest import CODE
+from tests.integration.incidents.conftest import CODE
 from tests.releases.surface import commands
 from tests.support.deployed import deploy, run_command
 from tests.support.documented_policies import DocumentedPolicies

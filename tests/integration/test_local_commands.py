@@ -1,4 +1,4 @@
-"""``claim-check local up`` with a wrong folder; `tests/alone` has a project that it deploys."""
+"""``claim-check local up`` with a wrong folder; `tests/integration/installs` has a project that it deploys."""
 
 from pathlib import Path
 

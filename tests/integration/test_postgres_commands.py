@@ -24,10 +24,11 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, OutboxSettings, ProducerSettings, ReconcilerSettings, RelaySettings
 from claim_check.sql import Transaction
 from claim_check.sql.connecting import database
+from claim_check_ops.cli import verify
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres
-from claim_check_ops.operations import verify
+from claim_check_ops.operations.verify.events import TENANT
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.terminal import iso
 from demo.waiting import wait_until
@@ -167,13 +168,11 @@ def test_reconcile_compares_payloads_with_postgres_rows(place: Place) -> None:
 
 
 def test_verify_passes_and_leaves_no_open_rows(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(
-        verify.command, "deployed_in", lambda *_: [(ConsumerSettings, DeployedFunction("f", place.variables))]
-    )
-    monkeypatch.setattr(verify.command, "subscriptions_in", lambda _: [])
+    monkeypatch.setattr(verify, "deployed_in", lambda *_: [(ConsumerSettings, DeployedFunction("f", place.variables))])
+    monkeypatch.setattr(verify, "subscriptions_in", lambda _: [])
     found = json.loads(place.run("verify", "Stack", "--json"))
     assert (found["succeeded"], found["left"]) == (True, [])
-    assert json.loads(place.run("inbox", "list", "--tenant", verify.TENANT, "--json"))["rows"] == []
+    assert json.loads(place.run("inbox", "list", "--tenant", TENANT, "--json"))["rows"] == []
 
 
 def test_failed_outbox_messages_can_be_retried_or_discarded(place: Place) -> None:

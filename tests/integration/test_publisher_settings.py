@@ -10,7 +10,7 @@ from claim_check.messages.envelope_codec import decode
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check_cdk import ClaimCheckPipeline, WebhookDelivery
 from claim_check_ops.shell.aws import event_source_mappings
-from tests.incidents.conftest import CODE
+from tests.integration.incidents.conftest import CODE
 from tests.support.deployed import deploy, run_command
 
 STRICT = {"inline": "never", "fair_queues": True}

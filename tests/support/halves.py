@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-SLOW_FOLDERS = ("alone", "changes", "docs", "faults", "histories", "incidents", "integration", "interop")
+SLOW_FOLDERS = ("docs", "guarantees", "integration")
 """Every test in these folders gets the marker."""
 
 _SLOW_PREFIXES = tuple(f"tests/{folder}/" for folder in SLOW_FOLDERS)

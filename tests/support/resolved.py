@@ -8,7 +8,7 @@ import re
 from fnmatch import fnmatchcase
 from itertools import product
 
-from tests.changes.update import prerequisites
+from tests.guarantees.changes.update import prerequisites
 
 ACCOUNT, REGION = "111122223333", "eu-west-1"
 _PSEUDO = {"AccountId": ACCOUNT, "Region": REGION, "Partition": "aws", "URLSuffix": "amazonaws.com", "StackId": "a/b/c"}

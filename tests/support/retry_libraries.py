@@ -1,4 +1,4 @@
-"""Stands in for the decorators of tenacity, backoff, and stamina. tests/alone tries the real ones."""
+"""Stands in for the decorators of tenacity, backoff, and stamina. tests/integration/installs tries the real ones."""
 
 from functools import wraps
 from types import FunctionType

@@ -179,10 +179,10 @@ class InboxStore(InboxTable, InboxReader, Protocol):
     To support a database other than DynamoDB and PostgreSQL:
 
     1. Implement this protocol, and `claim_check.outbox.rows.OutboxStore`.
-    2. In ``tests/contracts``, add a fixture to ``test_inbox_table.py``, ``test_inbox_reader.py``, and
+    2. In ``tests/stores``, add a fixture to ``test_inbox_table.py``, ``test_inbox_reader.py``, and
        ``test_outbox_table.py``, and add its name to ``case`` in ``conftest.py``.
     3. Pass the store to ``die_everywhere`` and ``fail_everywhere`` from ``tests/support/crash_points.py``, as
-       ``tests/faults/test_statement_boundaries.py`` does.
+       ``tests/guarantees/faults/test_statement_boundaries.py`` does.
     4. Open it in `claim_check.aws.wiring`.
     """
 

@@ -7,7 +7,7 @@ from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
 from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, Outbox, S3Ingest
-from tests.changes.update import prerequisites
+from tests.guarantees.changes.update import prerequisites
 from tests.support.templates import make_stack
 
 pytestmark = pytest.mark.slow

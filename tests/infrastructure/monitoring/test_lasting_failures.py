@@ -1,4 +1,4 @@
-"""How a consumer's alarms tell lasting failures from brief ones. See also `tests/histories`."""
+"""How a consumer's alarms tell lasting failures from brief ones. See also `tests/guarantees/histories`."""
 
 from __future__ import annotations
 

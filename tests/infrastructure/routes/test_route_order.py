@@ -8,7 +8,7 @@ from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, S3Ingest
-from tests.changes.update import prerequisites
+from tests.guarantees.changes.update import prerequisites
 from tests.support.fargate import add_worker, make_service
 from tests.support.templates import imported_vpc, make_function, make_stack
 

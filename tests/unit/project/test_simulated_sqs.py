@@ -1,4 +1,4 @@
-"""The FIFO queue under `tests/histories` follows responses that were recorded from SQS."""
+"""The FIFO queue under `tests/guarantees/histories` follows responses that were recorded from SQS."""
 
 import pytest
 

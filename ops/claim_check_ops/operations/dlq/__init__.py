@@ -3,7 +3,7 @@
 A redrive takes these steps. Most other commands share the first two:
 
 1. `invocation` opens the consumer's `queue.DeadLetterQueue`.
-2. `queue` reads the archive and then the queue, and `claim_check_ops.operations.events.dead_letters` decodes each message.
+2. `queue` reads the archive and then the queue, and `events.dead_letters` decodes each message.
 3. `planner` decides whether a message is sent, stays, or is obsolete. A dry run ends here.
 4. `redrive` sends a copy, and then deletes the original.
 5. `report` follows the copy's inbox row until it shows an outcome.

@@ -25,10 +25,10 @@ ONLY_NAMES = {"dlq delete", "dlq export", "dlq replace", "erase", "inbox show", 
 """Text may name these commands, because they can't reach an account until someone adds arguments."""
 
 NOT_SUGGESTIONS = {
-    "cli.py: claim-check",
-    "dlq/planner.py: dlq redrive",
-    "dlq/queue.py: dlq list",
-    "erase/report.py: erase",
+    "cli/__init__.py: claim-check",
+    "operations/dlq/planner.py: dlq redrive",
+    "operations/dlq/queue.py: dlq list",
+    "operations/erase/report.py: erase",
     "cli/inbox.py: status",
     "local/cloudformation.py: aws",
     "shell/suggestions.py: aws",

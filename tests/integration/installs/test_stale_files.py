@@ -1,0 +1,75 @@
+"""No build or installation includes files that an earlier build left in the clone."""
+
+import os
+import shutil
+import subprocess
+import sys
+import sysconfig
+import tarfile
+import zipfile
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[3]
+CHANGED = "claim_check/spec/limits.py"
+LEFTOVERS = (
+    f"build/lib/{CHANGED}",
+    "build/lib/claim_check_cdk/leftover.py",
+    f"build/bdist.{sysconfig.get_platform()}/wheel/claim_check/leftover.py",
+    "constructs/claim_check_cdk/leftover/__pycache__/module.pyc",
+    "docs/__pycache__/leftover.pyc",
+    "docs/examples/typescript/dist/leftover.js",
+    "docs/examples/worker/.build/leftover.py",
+    "docs/examples/worker/cdk.out/leftover.json",
+)
+OFFLINE = "--no-index --no-build-isolation"
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def clone(tmp_path):
+    (tmp_path / "docs").mkdir()
+    for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "docs/package.md", "LICENSE"):
+        shutil.copy(ROOT / name, tmp_path / name)
+    for name in ("constructs", "lambda_src", "ops"):
+        shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__", "*.egg-info"))
+    for name in LEFTOVERS:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("")
+    return tmp_path
+
+
+def run(clone, command, **variables):
+    environment = os.environ | {"UV_PYTHON": sys.executable, "UV_NO_CACHE": "1"} | variables
+    subprocess.run([sys.executable, "-m", *command.split()], cwd=clone, env=environment, check=True)
+
+
+def assert_wheel_is_current(folder):
+    (wheel,) = folder.rglob("*.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        assert [name for name in archive.namelist() if "leftover" in name] == []
+        assert archive.read(CHANGED) == (ROOT / "lambda_src" / CHANGED).read_bytes()
+
+
+@pytest.mark.parametrize("command", ["pip wheel --no-deps --wheel-dir dist", "uv build --wheel"])
+def test_wheel_has_only_current_files(clone, command):
+    run(clone, f"{command} {OFFLINE} .")
+    assert_wheel_is_current(clone / "dist")
+
+
+@pytest.mark.parametrize("command", ["pip install --no-compile", "uv pip install"])
+def test_installation_and_its_new_project_have_only_current_files(clone, command):
+    run(clone, f"{command} {OFFLINE} --no-deps --target installed .")
+    assert list((clone / "installed").rglob("leftover*")) == []
+    run(clone, "claim_check_ops init invoices", PYTHONPATH=str(clone / "installed"))
+    assert_wheel_is_current(clone / "invoices")
+
+
+def test_source_distribution_has_only_current_files(clone):
+    run(clone, f"uv build {OFFLINE}")
+    (source,) = (clone / "dist").glob("*.tar.gz")
+    with tarfile.open(source) as archive:
+        assert [name for name in archive.getnames() if "leftover" in name] == []
+    assert_wheel_is_current(clone / "dist")
