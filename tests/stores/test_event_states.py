@@ -9,9 +9,9 @@ from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.errors import ReadRefused, UnsupportedVersion
 from claim_check.inbox import InboxRow
 from claim_check.spec import tables
+from claim_check.spec.state_settings import STATE_ATTRIBUTES
 from claim_check.spec.stored_formats import FORMER_INBOX_STATES
 from claim_check.sql import Database, PostgresInbox
-from claim_check.states.settings import STATE_ATTRIBUTES
 from claim_check.testing.clock import ManualClock
 from tests.support.inbox_rows import NOW, row_of
 from tests.support.pages import EXAMPLES

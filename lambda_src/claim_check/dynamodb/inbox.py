@@ -196,7 +196,7 @@ class DynamoDbInbox:
         return {row.key: row for row in rows}
 
     def state_row(self, key: str) -> InboxRow | None:
-        from claim_check.states.settings import STATE_ATTRIBUTES  # consumers don't need this import
+        from claim_check.spec.state_settings import STATE_ATTRIBUTES  # consumers don't need this import
 
         try:
             item = get_item(self._client, self._table, {PARTITION_KEY: key}, attributes=STATE_ATTRIBUTES)

@@ -187,7 +187,7 @@ class InboxStore(InboxTable, InboxReader, Protocol):
     """
 
     def state_row(self, key: str) -> InboxRow | None:
-        """Return a row with only the fields in `claim_check.states.settings.STATE_ATTRIBUTES`, or None."""
+        """Return a row with only the fields in `claim_check.spec.state_settings.STATE_ATTRIBUTES`, or None."""
 
     def delete(self, key: str) -> None:
         """Delete a row, for example after a test event."""

@@ -18,10 +18,10 @@ from claim_check.runtime import Deadline, Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.spec import tables
 from claim_check.spec.backoff import Backoff
+from claim_check.spec.state_settings import StateSettings
 from claim_check.states.event_state import EventState
 from claim_check.states.query import query_for
 from claim_check.states.reader import EventStates
-from claim_check.states.settings import StateSettings
 from claim_check_ops.discovery import deployments
 from claim_check_ops.discovery.inventory import (
     DeployedFunction,

@@ -6,7 +6,7 @@ import pytest
 
 from claim_check import InvalidSetting, settings
 from claim_check.spec.environment import Settings, reject_retired_variables
-from claim_check.states.settings import StateSettings
+from claim_check.spec.state_settings import StateSettings
 
 RETIRED = (
     "PIPELINE TRACING FOREIGN_TENANT FOREIGN_EVENT_TYPE OUTBOX OUTBOX_ATTEMPTS OUTBOX_DESTINATION_1 INGEST INGEST_PUT "

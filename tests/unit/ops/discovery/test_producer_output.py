@@ -7,7 +7,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from claim_check.settings import SUBSCRIPTIONS_OUTPUT, WORKER_OUTPUT, ConsumerSettings, ProducerSettings
-from claim_check.states.settings import StateSettings
+from claim_check.spec.state_settings import StateSettings
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
 from claim_check_ops.discovery.producer_lookup import producer_settings
 from claim_check_ops.shell import aws

@@ -15,7 +15,7 @@ from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
 from claim_check.settings import SUBSCRIPTIONS_OUTPUT, ConsumerSettings, ProducerSettings
 from claim_check.spec.backoff import Backoff
-from claim_check.states.settings import StateSettings
+from claim_check.spec.state_settings import StateSettings
 from claim_check_ops.cli import app
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.discovery.start_check import CannotStart, StartCheck
