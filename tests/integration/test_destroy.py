@@ -48,7 +48,7 @@ def send_and_wait(aws: EmbeddedAws, outputs: Mapping[str, str]) -> str:
 def test_used_stack_can_be_destroyed_and_deployed_again(
     embedded_aws: EmbeddedAws, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The real command line sees no difference, and destroys; in `tests/integration/installs`, it bootstraps and deploys."""
+    """The real command line sees no difference, and destroys; in `installs`, it bootstraps and deploys."""
     aws = embedded_aws
     monkeypatch.delenv("AWS_PROFILE", raising=False)
     for name, value in aws.environment().items():

@@ -1,4 +1,4 @@
-"""The fallbacks for older CDKs work on the pinned CDK. `tests/integration/installs/test_lowest_versions.py` uses the oldest one."""
+"""The fallbacks for older CDKs work on the pinned CDK. `test_lowest_versions.py` uses the oldest one."""
 
 import aws_cdk as cdk
 import pytest

@@ -1,4 +1,4 @@
-"""Alarms watch routes, imported DLQs, and indexes, and silenced metrics cause a warning. See also `tests/guarantees/histories`."""
+"""Alarms watch routes, imported DLQs, and indexes, and silenced metrics cause a warning."""
 
 from __future__ import annotations
 

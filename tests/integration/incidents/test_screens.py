@@ -1,6 +1,6 @@
 """What an operator sees: in a terminal of 80 columns, and in a browser that is used with the keyboard only.
 
-To retake the pictures in docs/images: ``CLAIM_CHECK_SCREENSHOTS=1 pytest tests/integration/incidents/test_screens.py -k browser``.
+To retake the pictures in docs/images, run this file with ``CLAIM_CHECK_SCREENSHOTS=1`` and ``-k browser``.
 """
 
 from __future__ import annotations

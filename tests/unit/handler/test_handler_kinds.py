@@ -122,7 +122,7 @@ def test_a_concurrent_worker_processes_every_message_with_an_async_handler() -> 
     ids=["generator", "async generator", "partial", "callable object", "class"],
 )
 def test_a_handler_whose_body_would_never_run_is_rejected_at_startup(handler: Callable[..., object]) -> None:
-    with pytest.raises(InvalidSetting, match=r"^handler tests\.unit\.consume\.test_handler_kinds:\w+: is a .*\. Fix: "):
+    with pytest.raises(InvalidSetting, match=r"^handler tests\.unit\.handler\.test_handler_kinds:\w+: is a .*\. Fix: "):
         Fakes().consumer(handler)
     with pytest.raises(InvalidSetting):
         run(handler)

@@ -1,4 +1,4 @@
-"""The advice for sending a partly loaded event again. `tests/guarantees/histories/test_republishing.py` follows the rest."""
+"""The advice for sending a partly loaded event again. `histories/test_republishing.py` follows the rest."""
 
 from dataclasses import replace
 
