@@ -7,12 +7,19 @@ import math
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from decimal import Decimal
+from enum import Enum
+from functools import lru_cache, partial
+from itertools import chain
 from typing import Final
 
 from claim_check.errors import InvalidEvent
 from claim_check.messages.values import UnsupportedValue, check_unicode, not_finite, simplified
 
-_ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+_encoder: Final = partial(json.JSONEncoder, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+_ENCODER: Final = _encoder()
+_GAP: Final = "\0"
+"""Stands in for a `Decimal`, which `json` can't write as a number."""
+
 _LIMIT: Final = (
     "dicts, lists, strings, finite numbers, Decimal, booleans, None, datetime, date, time, UUID, Enum, dataclasses, "
     "pydantic models, NumPy values"
@@ -22,9 +29,9 @@ _LIMIT: Final = (
 def encode_json(document: object) -> bytes:
     """Encode a document as compact UTF-8 JSON. Raises `InvalidEvent` if it can't be encoded."""
     try:
-        return _ENCODER.encode(document).encode()
-    except (TypeError, ValueError, RecursionError):
-        pass  # The fast encoder can't write a Decimal as a number, or say where a bad value is.
+        return _encoded_quickly(document).encode()
+    except (TypeError, ValueError, RecursionError, UnsupportedValue):
+        pass  # `json` can't write every kind of key or mapping, or say where a bad value is.
     try:
         return _encoded(document).encode()
     except UnsupportedValue as error:
@@ -34,6 +41,30 @@ def encode_json(document: object) -> bytes:
         problem = "the document contains itself, or is nested too deeply"
         fix = "refer to such parts by ID"
     raise InvalidEvent("payload", f"cannot be encoded as JSON: {problem}", limit=_LIMIT, fix=fix)
+
+
+def _encoded_quickly(document: object) -> str:
+    """Return the same text as `_encoded`, using the C encoder of `json`."""
+    numbers: list[str] = []
+
+    def substitute(value: object) -> object:
+        if type(value) is Decimal and value.is_finite():
+            numbers.append(str(value))
+            return _GAP
+        if _is_collection(type(value)):  # which it remains, even if it's also a dataclass or a model
+            raise TypeError
+        return simplified(value, mode="json")
+
+    text = _encoder(default=substitute).encode(document)
+    if not numbers:
+        return text
+    pieces = text.split(_ENCODER.encode(_GAP))
+    return "".join(chain.from_iterable(zip(pieces, [*numbers, ""], strict=True)))  # fails if the data has a _GAP too
+
+
+@lru_cache
+def _is_collection(kind: type) -> bool:
+    return issubclass(kind, Mapping | AbstractSet)
 
 
 def _encoded(value: object) -> str:
@@ -83,7 +114,7 @@ def _number(value: int | float | Decimal) -> str:  # noqa: PYI041 - each type is
     if isinstance(value, Decimal):
         if not value.is_finite():
             raise not_finite(value)
-        return str(value)
+        return str(value.value if isinstance(value, Enum) else value)
     if isinstance(value, float):
         if not math.isfinite(value):
             raise not_finite(value)
