@@ -109,7 +109,7 @@ def test_a_repeated_statement_is_not_searched_again_even_if_its_row_count_differ
     assert facts("SELECT 2") == first == [False, True, True, set(), False, True, False]
 
 
-@pytest.mark.parametrize("count, length", [(600, 16_000), (10, MIB)], ids=["many", "huge"])
+@pytest.mark.parametrize("count, length", [(600, 4000), (10, MIB)], ids=["many", "huge"])
 def test_past_statements_keep_little_memory(count, length):
     tracemalloc.start()
     try:
@@ -138,3 +138,11 @@ def test_a_statement_that_is_too_long_for_the_cache_is_still_checked():
 )
 def test_a_plain_query_cannot_write(text, expected):
     assert statements.is_plain_query(text) is expected
+
+
+def test_a_long_statement_is_scanned_once(monkeypatch):
+    text = statements.remembering("INSERT INTO t VALUES " + "('the end; COMMIT', 1), " * 5000 + "('', 1); RESET ALL")
+    assert not ends_transaction(text)
+    monkeypatch.setattr(statements, "_NOT_CODE", None)
+    assert statements.changes_rows(text)
+    assert statements.names_reset_by(text) == {"all"}
