@@ -50,6 +50,14 @@ class Guard:
     lease_until: float | None = None
     fingerprint: str | None = None
 
+    @classmethod
+    def of(cls, row: InboxRow, state: InboxState | None = None, *, with_lease: bool = False) -> Guard:
+        """Require the stored row to have the owner token and position of ``row``, and its state or ``state``."""
+        lease_until = row.lease_until if with_lease else None
+        return cls(
+            owner=row.owner, state=state or row.state, lease_until=lease_until, fingerprint=row.fingerprint or None
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class Refused:

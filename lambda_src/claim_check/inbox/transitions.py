@@ -25,10 +25,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
 from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
-from claim_check.inbox.kept_messages import has_message, kept_message
+from claim_check.inbox.kept_messages import has_message, kept_message, renewed, with_claim_of
 from claim_check.inbox.message_copies import encode_copy, without_copy
 from claim_check.inbox.rejections import Rejections, is_settled
-from claim_check.inbox.renewal import renewed, with_claim_of
 from claim_check.inbox.rows import (
     DELETED,
     ERASED,
