@@ -48,5 +48,5 @@ def add_library_layer(scope: Construct, function: lambda_.Function, *, postgres:
         if resource and final_layer and final_layer.reference() in (resource.raw("Layers") or []):
             yield from check_platform(resource, function, asset.path / "python", set_in="the function's constructor")
 
-    if postgres and not is_for_emulator(scope):  # only the driver is compiled
+    if not is_for_emulator(scope):
         check_final_template(function, check)

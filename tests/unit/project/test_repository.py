@@ -139,6 +139,6 @@ def test_the_dev_lock_file_includes_every_runtime_pin() -> None:
     assert pins("requirements.txt") <= pins("requirements-dev.txt")
 
 
-def test_the_lambda_lock_file_has_only_pure_python_packages() -> None:
+def test_the_lambda_lock_file_has_only_what_the_runtime_lacks() -> None:
     names = {line.partition("==")[0] for line in requirements(LOCKS[-1])}
-    assert names == {"aws-lambda-powertools", "jmespath", "typing-extensions"}
+    assert names == {"anycrc", "aws-lambda-powertools", "chardet", "isal", "jmespath", "typing-extensions"}
