@@ -151,4 +151,4 @@ def options(
     in your shell still apply, so unset those that name another account's queue, table, or bucket. A worker's variables
     limit `status`, `find`, and `erase` to its consumer.
     """
-    context.with_resource(new_inventory())
+    context.with_resource(new_inventory(terminal.warn))

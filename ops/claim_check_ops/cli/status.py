@@ -91,7 +91,7 @@ def status(
     is_limited = is_limited_by_shell(os.environ, function=function, consumer=consumer)
 
     def refresh() -> State:
-        with new_inventory(), cache.in_use():
+        with new_inventory(terminal.warn), cache.in_use():
             with terminal.exit_codes(failed=terminal.WRONG_USE):
                 result = collect_status(consumer=consumer, function=function, stuck_after=stuck_after)
             document = {**result.document(), "limitedByShell": is_limited}

@@ -1,7 +1,8 @@
 """Records how the CLI was invoked, so that any output can name the same account and component."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -24,6 +25,9 @@ class RunningCommand:
     options: Mapping[str, object] = field(default_factory=dict)
     cli: Any = None
 
+
+lookup_warnings = ContextVar[Collection[str]]("lookup_warnings", default=())
+"""The warnings so far about deployments that the current command leaves out. Its JSON repeats them."""
 
 _running: Final = [RunningCommand()]  # not a context variable, because every thread must see it, like the environment
 
