@@ -3,13 +3,14 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from io import BytesIO
+from unittest.mock import Mock
 
 import psycopg
 import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from claim_check import AlreadyStaged, Event, RetryLater, Table
+from claim_check import AlreadyStaged, ClaimCheckError, Conflict, Event, RetryLater, Table
 from claim_check.sql import PostgresInbox
 from claim_check.testing import InMemoryOutbox, run_ingest
 from tests.support.harness import Fakes
@@ -411,3 +412,79 @@ def test_a_duplicate_outbox_event_fails_an_s3_ingest_handler_only_if_it_also_wri
 
     result = run_ingest(put, put, ("a", b"1"))
     assert (result.dead_lettered, result.writes) == ("AlreadyStaged" if writes else None, [])
+
+
+# Several events in one call.
+
+
+def stage_many(store, names):
+    with store.outbox.transaction() as tx:
+        return store.outbox.stage_many(map(event, names), tx)
+
+
+def test_all_events_are_checked_with_one_read(store, monkeypatch):
+    names = [f"e-{number:02}" for number in range(50)]
+    monkeypatch.setattr(store.outbox._store, "rows", read := Mock(wraps=store.outbox._store.rows))
+    with store.outbox.transaction() as tx:
+        assert store.outbox.stage_many([], tx) == []
+        assert [one.message_id for one in store.outbox.stage_many(map(event, names), tx)] == names
+        assert read.call_count == 1
+    assert store.staged() == names
+
+
+def test_a_repeat_of_all_events_was_staged_before(store):
+    stage_many(store, "ab")
+    with pytest.raises(AlreadyStaged):
+        stage_many(store, "ba")
+    assert store.deliver(lambda _, tx: store.outbox.stage_many(map(event, "ab"), tx)) == []
+    assert store.staged() == ["a", "b"]
+
+
+@pytest.mark.parametrize("names", ["ab", "ba"])
+def test_a_repeat_of_some_events_is_a_conflict(store, names):
+    stage_many(store, "a")
+    with pytest.raises(Conflict, match=r"1 of 2 were staged before.*call stage\(\) for each"):
+        stage_many(store, names)
+    assert store.staged() == ["a"]
+
+
+@pytest.mark.parametrize("bad", [event("old"), event("old", "other"), event("a")], ids=["old", "other", "twice"])
+def test_a_handler_that_catches_the_error_commits_no_part(store, bad):
+    def handle(_, tx):
+        with suppress(ClaimCheckError):
+            store.outbox.stage_many([event("a"), bad, event("b")], tx)
+
+    stage_many(store, ["old"])
+    assert (store.deliver(handle), store.staged()) == (["Conflict"], ["old"])
+
+
+@pytest.mark.parametrize("writes", [False, True])
+def test_a_load_stages_each_new_event_once(store, writes):
+    names = [f"e-{number:02}" for number in range(40)]
+
+    def save(batch, tx):
+        with suppress(*[AlreadyStaged] * writes):
+            store.outbox.stage_many(map(event, batch), tx)
+            for name in batch * writes:
+                store.write(tx, name)
+
+    old = [*names[7:9], names[30]]
+    stage_many(store, old)
+    assert store.deliver(lambda _, tx: tx.load([*names[:20], names[19], *names[20:]], save)) == []
+    assert store.staged() == names
+    assert store.rows() == sorted({*names} - {*old}) * writes
+
+
+def test_a_load_that_skips_bad_events_loses_no_others(store, tmp_path):
+    def event_of(name):
+        return Event("Booked", tenant_id="t-1", message_id=name, payload=tmp_path / name)
+
+    def save(batch, tx):
+        with suppress(ClaimCheckError):
+            store.outbox.stage_many(map(event_of, batch), tx)
+
+    good = [name for name in "abcdefghijklmnop" if name not in "dk"]
+    for name in good:
+        (tmp_path / name).write_text(name)
+    assert store.deliver(lambda _, tx: tx.load("abcdefghijklmnop", save)) == []
+    assert store.staged() == good

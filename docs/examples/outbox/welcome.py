@@ -25,19 +25,24 @@ class Row:
             raise InvalidPayload("the row has no customer")  # rejects the file before anything is written
 
 
-def welcome(tenant: str, customer: str, tx: Transaction) -> None:
-    event = Event.json({"id": customer}, event_type="Welcomed", tenant_id=tenant, message_id=f"Welcomed-{customer}")
-    key = {"id": f"{tenant}#{customer}"}
-    if tx.get(WELCOMED, key) is None:  # your own row also stops a rerun, and a repeat months later
-        tx.put(WELCOMED, key)
-        with suppress(AlreadyStaged):
-            outbox().stage(event, tx)
+def welcome(tenant: str, customers: list[str], tx: Transaction) -> None:
+    events, keys = [], []
+    for customer in customers:
+        key = {"id": f"{tenant}#{customer}"}
+        if tx.get(WELCOMED, key) is None:  # your own row also stops a rerun, and a repeat months later
+            tx.put(WELCOMED, key)
+            keys.append(key)
+            events.append(
+                Event.json({"id": customer}, event_type="Welcomed", tenant_id=tenant, message_id=f"Welcomed-{customer}")
+            )
+    with suppress(AlreadyStaged):
+        outbox().stage_many(events, tx)
+        for key in keys:
             tx.update(ACCOUNTS, key, "ADD cents :bonus", values={":bonus": 500})
 
 
 def handle(message: Message, tx: Transaction) -> None:
     def save(rows: list[Row], tx: Transaction) -> None:
-        for row in rows:
-            welcome(message.tenant_id, row.customer, tx)
+        welcome(message.tenant_id, [row.customer for row in rows], tx)
 
     tx.load(message.rows(Row), save)

@@ -32,19 +32,21 @@ def test_a_customer_is_welcomed_once_despite_an_interruption_a_rerun_and_day_45(
             BillingMode="PAY_PER_REQUEST",
         )
 
-    def rely_on_the_outbox(tenant, customer, tx):
-        with suppress(AlreadyStaged):
-            fields = {"event_type": "Welcomed", "tenant_id": tenant, "message_id": f"Welcomed-{customer}"}
-            example.outbox().stage(Event.json({"id": customer}, **fields), tx)
-            tx.update(example.ACCOUNTS, {"id": f"{tenant}#{customer}"}, "ADD cents :bonus", values={":bonus": 500})
+    def rely_on_the_outbox(tenant, customers, tx):
+        for customer in customers:
+            with suppress(AlreadyStaged):
+                fields = {"event_type": "Welcomed", "tenant_id": tenant, "message_id": f"Welcomed-{customer}"}
+                example.outbox().stage(Event.json({"id": customer}, **fields), tx)
+                key = {"id": f"{tenant}#{customer}"}
+                tx.update(example.ACCOUNTS, key, "ADD cents :bonus", values={":bonus": 500})
 
     keep_a_row = example.welcome
     keeps_a_row = own_row == "always"
 
-    def welcome(tenant, customer, tx):
+    def welcome(tenant, customers, tx):
         recipe = keep_a_row if keeps_a_row else rely_on_the_outbox
-        recipe(tenant, customer, tx)
-        if shop.error and customer == "cy":
+        recipe(tenant, customers, tx)
+        if shop.error and "cy" in customers:
             raise shop.error
 
     def handle(message, tx):
