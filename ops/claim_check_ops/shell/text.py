@@ -90,3 +90,11 @@ def operator() -> str:
     """Return ``user@host`` for whoever is running the command, using only characters that are valid in an AWS tag."""
     name = f"{os.environ.get('USER') or os.environ.get('USERNAME') or 'operator'}@{socket.gethostname()}"
     return re.sub(r"[^\w.@-]", "_", name, flags=re.ASCII)[:100]
+
+
+def format_size(size: float) -> str:
+    """Format a number of bytes as, for example, ``512 bytes`` or ``1.5 MB``."""
+    for power, unit in zip(range(5, 0, -1), ("PB", "TB", "GB", "MB", "kB"), strict=True):
+        if size >= 1000**power:
+            return f"{size / 1000**power:,.1f} {unit}"
+    return counted(int(size), "byte")
