@@ -253,7 +253,7 @@ class DeadLetterQueue:
             url=url,
             sqs=clients.sqs,
             queue=polled_queue(settings, clients),
-            inbox=inbox_table(settings.inbox_table, clients, runtime, direct=settings.direct_calls),
+            inbox=inbox_table(settings.inbox_table, clients, runtime),
             objects=S3ObjectStore(clients.s3),
             archive=None if archive_bucket is None else _WatchedArchive(clients.s3, archive_bucket),
             runtime=runtime,
@@ -507,8 +507,7 @@ def find_dlq(
         bucket = archive_bucket if archive else None
         dlq = DeadLetterQueue.of(queue_settings(ingest_settings), url=url, archive_bucket=bucket)
         return replace(dlq, inbox=cast("InboxStore", NoRows()), ingest=ingest_settings, log_group=deployed.logs)
-    own = {name: value for name, value in os.environ.items() if name == ConsumerSettings.variable("direct_calls")}
-    settings = ConsumerSettings.from_environment({**deployed.variables, **own})
+    settings = ConsumerSettings.from_environment(deployed.variables)
     url = url or settings.dlq_url
     if url is None and not required:
         return DeadLetterQueue.of(settings, url=settings.queue_url)
