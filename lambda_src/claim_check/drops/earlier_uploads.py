@@ -12,8 +12,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, Protocol
 
 from claim_check.drops.file_rows import KnownFile, look_up, with_id
-from claim_check.drops.notifications import claim_of_stored, identity_of
+from claim_check.drops.notifications import claim_of_stored
 from claim_check.inbox.rows import is_of_file
+from claim_check.messages.dropped_files import identity_of
 from claim_check.payloads.objects import ObjectReader, StoredObject
 from claim_check.runtime import PerProcess
 

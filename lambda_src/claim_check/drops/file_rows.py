@@ -20,8 +20,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from claim_check.drops.notifications import identity_of
 from claim_check.inbox.rows import NEVER, linked_id, replaced_key
+from claim_check.messages.dropped_files import identity_of
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim
 from claim_check.spec import tables

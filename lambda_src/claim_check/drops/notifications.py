@@ -1,35 +1,35 @@
-"""Recognizes messages about files that are uploaded to a bucket (``load_from``), and builds an event for each file.
+"""Reads the messages that announce uploaded files.
 
 Such a message is usually an S3 notification. It can also be an envelope from the CLI: ``catch-up`` sends envelopes for
-files that are already in the bucket, and ``inbox rerun`` sends them for files to process again. In every case, the
-message only identifies the object. The tenant, event type, and event ID are derived from the object and the consumer's
-settings.
+files that are already in the bucket, and ``inbox rerun`` sends them for files to process again.
 """
 
 from __future__ import annotations
 
-import hashlib
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from claim_check.errors import InvalidEnvelope, PermanentError, UntrustedReference
+from claim_check.errors import InvalidEnvelope, PermanentError
 from claim_check.foreign.extended_client import is_marked, unwrapped
-from claim_check.inbox.rows import FILE_ID_PREFIX
 from claim_check.ingest.events import ObjectEvent, OtherEvent
 from claim_check.ingest.notifications import TEST_EVENT, parse
+from claim_check.messages.dropped_files import (
+    claim_of,
+    event_of,
+    location_of,  # noqa: F401 - its importers are moving
+)
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document, is_pinned_reference
-from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim, UnverifiedClaim
-from claim_check.settings import DEDUPLICATING_MODES
+from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.spec.media_types import media_type_of
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
     from claim_check.payloads.objects import StoredObject
-    from claim_check.settings import DropLocation, OncePer
+    from claim_check.settings import DropLocation
 
 
 def files_in(delivery: Delivery) -> list[str] | None:
@@ -80,13 +80,6 @@ def read_file(body: str, locations: Sequence[DropLocation]) -> Envelope:
     return event_of(claim, locations, dropped_at=dropped_at, published_at=dropped_at)
 
 
-def claim_of(*, bucket: str, key: str, version_id: str | None, etag: str, size: int) -> PinnedClaim:
-    """Return a file's claim. Notifications and listings have no media type, so it's taken from the file extension."""
-    return PinnedClaim(
-        bucket=bucket, key=key, version_id=version_id, etag=etag, content_type=media_type_of(key), content_length=size
-    )
-
-
 def claim_of_stored(bucket: str, key: str, stored: StoredObject) -> PinnedClaim:
     """Return the same claim for a stored object that its S3 notification would produce.
 
@@ -96,58 +89,9 @@ def claim_of_stored(bucket: str, key: str, stored: StoredObject) -> PinnedClaim:
     return claim_of(bucket=bucket, key=key, version_id=version_id, etag=stored.etag or "", size=stored.content_length)
 
 
-def event_of(
-    claim: PinnedClaim, locations: Sequence[DropLocation], *, dropped_at: datetime | None, published_at: datetime | None
-) -> Envelope:
-    """Build the event for a file that was uploaded to a drop location.
-
-    Raises:
-        UntrustedReference: The object is in none of the locations.
-    """
-    location = location_of(claim, locations)
-    identity = identity_of(claim, location.once_per)
-    kind = ComparedClaim if location.once_per in DEDUPLICATING_MODES else PinnedClaim
-    return Envelope(
-        message_id=identity,
-        idempotency_key=identity,
-        event_type=location.event_type,
-        tenant_id=location.tenant_id,
-        occurred_at=dropped_at,
-        published_at=published_at,
-        domain_ref={},
-        payload=kind(**asdict(claim)),
-    )
-
-
-def location_of(claim: UnverifiedClaim, locations: Sequence[DropLocation]) -> DropLocation:
-    """Return the ``load_from`` location that contains a file.
-
-    Raises:
-        UntrustedReference: The object is in none of the locations.
-    """
-    for location in locations:
-        if location.contains(claim.bucket, claim.key):
-            return location
-    raise UntrustedReference("bucket, key: not in any of this consumer's locations. Fix: check load_from")
-
-
 def is_folder(key: str, size: int | None) -> bool:
     """Return whether an object is the empty marker that "Create folder" in the S3 console writes."""
     return key.endswith("/") and not size
-
-
-def identity_of(claim: UnverifiedClaim, once_per: OncePer | None) -> str:
-    """Return a file's event ID.
-
-    The ID is a hash, so that logging it doesn't reveal the object key. Inbox rows are keyed by this ID, so the way it's
-    computed must never change.
-    """
-    parts = [claim.bucket, claim.key]
-    if once_per == "content" or (once_per != "name" and claim.version_id is None):
-        parts += ["etag", str(claim.etag)]
-    elif once_per != "name":
-        parts += ["version", str(claim.version_id)]
-    return FILE_ID_PREFIX + hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:32]
 
 
 def _read_envelope(document: Any, locations: Sequence[DropLocation]) -> Envelope:

@@ -25,7 +25,7 @@ from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.drops.adoption import event_to_adopt, history_of
 from claim_check.drops.earlier_uploads import DropBucket, EarlierUploads
 from claim_check.drops.file_rows import KnownFile, adopt, as_upload, look_up, needs_adoption
-from claim_check.drops.notifications import claim_of_stored, event_of, location_of
+from claim_check.drops.notifications import claim_of_stored
 from claim_check.errors import (
     AccessDenied,
     Conflict,
@@ -38,9 +38,9 @@ from claim_check.errors import (
 )
 from claim_check.handler.progress import START_FILE_OVER
 from claim_check.inbox.rows import is_abandoned_load, unknown_state_of
+from claim_check.messages.dropped_files import event_of, location_of
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check.messages.envelope_codec import encode
-from claim_check.messages.rerun import is_rerun
 from claim_check.metrics import Metric
 from claim_check.spec.stored_formats import is_of_load
 from claim_check.telemetry.message_log import MessageLog, Reason
@@ -111,7 +111,7 @@ def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
     if row is None or unknown_state_of(row):
         return row is not None
     is_settled = row.state == "COMPLETED" and not needs_adoption(file)
-    return not file.has_other_content and (is_settled or is_rerun(delivery))
+    return not file.has_other_content and (is_settled or delivery.is_rerun)
 
 
 def _has_begun(file: KnownFile) -> bool:
@@ -203,7 +203,7 @@ class RepeatedUploads:
             return retried_after_backoff(delivery.receive_count, self._runtime.random(), infrastructure=True)
 
     def _judge(self, reading: Reading[Envelope], event: Envelope, log: MessageLog) -> Reading[Envelope] | Outcome:
-        if is_rerun(reading.delivery):  # it may be for one of several uploads from before once_per
+        if reading.delivery.is_rerun:  # it may be for one of several uploads from before once_per
             upload = self._look_up(as_upload(event))
             if upload.row is not None and upload.row.event_fingerprint == PINNED_FINGERPRINT:
                 return replace(reading, content=upload.event)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from claim_check.errors import WAITING, ErrorCode, UnsupportedVersion
 from claim_check.inbox.kept_messages import KeptMessage, encode_copy, is_copy
+from claim_check.messages.dropped_files import FILE_ID_PREFIX
 from claim_check.spec import tables
 from claim_check.spec.tables import INBOX_STATES, InboxState, unknown_state
 
@@ -66,8 +67,6 @@ REPLACING: Final = "replacing-"
 NEVER: Final = 32_503_680_000
 """The ``ttl`` of a row that never expires: the year 3000. Later transitions keep it."""
 
-FILE_ID_PREFIX: Final = "file-"
-"""Prefix of a dropped file's event ID."""
 
 POSITION_MARK: Final = "@"
 DIGEST_MARK: Final = "~"

@@ -42,13 +42,25 @@ FIRST_MESSAGE_ID: Final = "firstMessageId"
 """The field of `ATTRIBUTE_DEAD_LETTERED` that holds the first SQS ID of a message dead-lettered more than once."""
 
 DECODED: Final = "decoded"
-"""The field of `ATTRIBUTE_DEAD_LETTERED` that holds the output of the consumer's decoder. See `foreign.records`."""
+"""The field of `ATTRIBUTE_DEAD_LETTERED` that holds the output of the consumer's decoder. See `foreign.reading`."""
 
 REDRIVE_ROUND: Final = "round"
 """The field of `ATTRIBUTE_REDRIVE` that counts how often the message has been redriven, including this time."""
 
 REDRIVE_RUN: Final = "run"
 """The field of `ATTRIBUTE_REDRIVE` that identifies the redrive run in logs."""
+
+REDRIVE_RERUN: Final = "rerun"
+"""The field of `ATTRIBUTE_REDRIVE` that is true in a message from ``claim-check inbox rerun``, and in its copies."""
+
+REDRIVE_SKIPPED: Final = "skipped"
+"""The field of `ATTRIBUTE_REDRIVE` that is true in the rerun of a skipped event, which no handler has completed."""
+
+REPLACEMENT: Final = "claimCheckReplacement"
+"""The envelope field that ``dlq replace`` adds. It's `{}`, or holds `ORIGINAL` or a dropped file's ``payloadRef``."""
+
+ORIGINAL: Final = "original"
+"""The field for the bucket and key of a replaced payload in another producer's bucket. Only operator tools read it."""
 
 ATTRIBUTE_CLAIM_CHECK: Final = "claimCheck"
 """In the Extended Client format, the attribute that holds an inline payload's envelope as JSON, minus the payload."""

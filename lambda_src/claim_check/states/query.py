@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 
 from claim_check.errors import InvalidEvent
@@ -9,7 +10,7 @@ from claim_check.messages.event import Id, id_text, invalid_text, shown
 from claim_check.outbox.staging import Staged
 from claim_check.publish.sender import Published
 from claim_check.spec.object_keys import is_name
-from claim_check.states.lookup import idempotency_keys
+from claim_check.uploads.grants import IDENTITY_PREFIX
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,6 +27,11 @@ class Query:
     sqs_message_id: str | None = None
     fingerprint: str | None = None
     published_at: float = 0.0
+
+
+def idempotency_keys(event_id: str) -> tuple[str, str]:
+    """Return the default idempotency keys that an event could have: a producer's, and a direct upload's."""
+    return event_id, f"{IDENTITY_PREFIX}{event_id}"
 
 
 def query_for(event: Published | Staged | Id, *, tenant_id: Id | None, sqs_message_id: str | None) -> Query:
@@ -68,18 +74,10 @@ def _checked_name(field: str, value: object, *, fix: str) -> str:
 
 def _checked_id(event: object) -> str:
     text = id_text(event)
-    if isinstance(text, str) and text and _is_well_formed(text):
+    if isinstance(text, str) and text and not re.search("[\ud800-\udfff]", text):
         return text
     limit = "a Published, a UUID, an integer, or a well-formed string"
     fix = "pass the result of publish(), or the event's ID"
     if isinstance(text, str):
         raise invalid_text("event", text, limit=limit, fix=fix)
     raise InvalidEvent("event", f"of type {type(event).__name__}", limit=limit, fix=fix)
-
-
-def _is_well_formed(text: str) -> bool:
-    try:
-        text.encode()
-    except UnicodeEncodeError:
-        return False
-    return True
