@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child, cpu_share
 from benchmarks.certificates import make_certificate
-from benchmarks.compressors import choose_compressor
 from benchmarks.cpu_share import FULL_CORE_MIB, PERIOD_SECONDS
 from benchmarks.far_services import CONNECTION_BYTES_PER_SECOND, S3_SECONDS, SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError, Figure
@@ -65,7 +64,6 @@ class Case:
     has_files: bool = False
     is_gzip: bool = False
     """Whether this library reads a compressed object. The other side never does."""
-    has_isal: bool = False
     rounds: int = ROUNDS
     fifo: bool = False
     goal: float | None = None
@@ -91,13 +89,9 @@ def _file(megabytes: int, memory_mib: int, *, goal: float, rounds: int = 3) -> C
     return Case(messages, memory_mib, one_message=True, megabytes=megabytes, has_files=True, rounds=rounds, goal=goal)
 
 
-def _gzip_file(megabytes: int, memory_mib: int) -> Case:
-    plain = _file(megabytes, memory_mib, goal=1.1, rounds=5)
+def _gzip_file(megabytes: int, memory_mib: int, *, goal: float) -> Case:
+    plain = _file(megabytes, memory_mib, goal=goal, rounds=5)
     return replace(plain, messages=f"{plain.messages} with gzip", is_gzip=True)
-
-
-def _with_isal(case: Case, *, goal: float) -> Case:
-    return replace(case, messages=f"{case.messages} and `isal`", has_isal=True, goal=goal)
 
 
 _FIFO: Final = Case("one small message of a FIFO group", one_message=True, fifo=True)
@@ -114,10 +108,8 @@ CASES: Final = (
     _file(60, FULL_CORE_MIB, goal=1.0),
     _file(100, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
     _file(100, FULL_CORE_MIB, goal=0.85, rounds=5),
-    _gzip_file(100, DEFAULT_MEMORY_MIB),
-    _gzip_file(100, FULL_CORE_MIB),
-    _with_isal(_gzip_file(100, DEFAULT_MEMORY_MIB), goal=0.6),
-    _with_isal(_gzip_file(100, FULL_CORE_MIB), goal=1.1),
+    _gzip_file(100, DEFAULT_MEMORY_MIB, goal=0.6),
+    _gzip_file(100, FULL_CORE_MIB, goal=1.1),
     Case("one small message", one_message=True, goal=1.1),
     Case("one small message", FULL_CORE_MIB, one_message=True, goal=1.1),
     _FIFO,
@@ -222,8 +214,7 @@ def _one_message_method(busy_share: float, fifo: Row) -> str:
         "JSON, the handler parses an order and adds up its items. A file is saved to disk, with `message.download()` "
         "or with boto3's `download_fileobj`. Both sides connect over TLS, and check the SHA-256 of each payload in S3. "
         "Payloads are uncompressed, except in the rows with gzip, which new projects also turn on. There, this library "
-        "downloads and decompresses a CSV file, while the other side downloads the original. It uses zlib unless "
-        "the row names `isal`, which a function has only if you [add it](guides/publishing.md#compression). "
+        "downloads and decompresses a CSV file, while the other side downloads the original. "
         f"Each side runs in its own process. Each result is the median of {ROUNDS} alternating rounds, or of as few as "
         f"{min(case.rounds for case in CASES if case.one_message)} for payloads in S3. A round is one invocation, or "
         f"the mean of {INVOCATIONS} for a small message.\n\n"
@@ -241,7 +232,6 @@ def _one_message_method(busy_share: float, fifo: Row) -> str:
 def consumer(sha256: str | None, *, is_ours: bool, **fields: Any) -> Iterator[Round]:
     """Provide a round of invocations of this library or of Powertools. ``fields`` describe a `Case`."""
     case = Case(**fields)
-    choose_compressor(has_isal=case.has_isal)
     records = (_record(case, number, sha256) for number in itertools.count())
     invocations = 1 if case.megabytes else INVOCATIONS
     batch_sizes = [1] * invocations if case.one_message else [SQS_MAX_BATCH_ENTRIES]

@@ -165,7 +165,6 @@ class AwsTestStack(cdk.Stack):
             MovedToQueue=moved_to.queue_url,
             MovedFromQueue=sqs.Queue(self, "MovedFrom", fifo=True, dead_letter_queue=after_one_receive).queue_url,
             RepeatedQueue=sqs.Queue(self, "Repeated", fifo=True).queue_url,
-            DirectQueue=sqs.Queue(self, "Direct").queue_url,
             HiddenQueue=sqs.Queue(self, "Hidden").queue_url,
         )
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from claim_check_ops.local.cloudformation import deploy_assembly
 from demo.waiting import wait_until
+from tests.support.cloudformation import deploy_assembly
 from tests.support.deployed import run_command
 from tests.support.pages import EXAMPLES, synthesize
 from tests.support.paging.evaluator import Sample, state_changes

@@ -1,21 +1,14 @@
-"""Chooses the library that compresses and decompresses payloads."""
+"""Compresses payloads with zlib, as release 0.21 and producers in other languages may."""
 
-import sys
+import zlib
 from contextlib import contextmanager
 
-import isal
 import pytest
-
-from claim_check.payloads import compression
+from isal import isal_zlib
 
 
 @contextmanager
-def compressing_with(name):
-    """Make producers and readers look for isal again. For "zlib", they don't find it."""
+def compressing_with_zlib():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setitem(sys.modules, "isal", {"isal": isal, "zlib": None}[name])
-        compression._isal_zlib.cache_clear()
-        try:
-            yield
-        finally:
-            compression._isal_zlib.cache_clear()
+        patch.setattr(isal_zlib, "compressobj", lambda _level, wbits: zlib.compressobj(3, wbits=wbits))
+        yield

@@ -1,6 +1,6 @@
 """moto, a second implementation of S3, SQS and DynamoDB beside the emulator.
 
-It runs in a process of its own: wherever it is imported, the library stops making direct calls.
+It runs in a process of its own: wherever it is imported, it hooks into every new botocore session.
 """
 
 import json

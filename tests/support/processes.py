@@ -14,6 +14,16 @@ _MEMORY_FOR_MYPY = 2 * GIB
 _LIMIT_FILES = ("memory.max", "memory/memory.limit_in_bytes")  # in cgroup v2, and in v1
 
 
+def usable_cores(cgroup: Path = Path("/sys/fs/cgroup")) -> int:
+    """Return the machine's cores, or the container's quota. More than eight would mostly repeat the imports."""
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    for names in (["cpu.max"], ["cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us"]):
+        with suppress(OSError, ValueError):  # the quota is "max" or -1 if there's none
+            quota, period = map(int, " ".join((cgroup / name).read_text() for name in names).split())
+            cores = min(cores, quota // period) if quota > 0 else cores
+    return min(cores, 8)
+
+
 def usable_memory(cgroup: Path = Path("/sys/fs/cgroup")) -> int:
     """Return the machine's memory in bytes, or the container's limit if that's lower."""
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")

@@ -57,7 +57,7 @@ class SqsQueue:
     def receive_batch(
         self, queue_url: str, *, count: int, wait_seconds: int, visibility_seconds: int, attempt_id: str | None
     ) -> list[Delivery]:
-        """Receive messages in one ``ReceiveMessage`` call, or two if a `DirectClient` falls back to botocore."""
+        """Receive messages in one ``ReceiveMessage`` call."""
         self._check_region(queue_url, ReceiveRefused)
         attempt: dict[str, Any] = {}
         if attempt_id is not None:

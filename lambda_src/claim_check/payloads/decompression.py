@@ -11,16 +11,14 @@ producers have no such metadata, so the claim's ``compression`` field determines
 The claim of a compressed payload has ``uncompressedLength`` instead of ``contentLength``, so that a reader that
 can't decompress it rejects the claim rather than misread it.
 
-The optional ``isal`` package decompresses faster than zlib, but can reject a valid header whose optional fields span
-two reads. It's therefore used only if an object has both the metadata and the header that this library writes. The
-metadata alone isn't enough, because producers in other languages write it too.
+isal decompresses faster than zlib, but can reject a valid header whose optional fields span two reads. It's therefore
+used only if an object has both the metadata and the header that this library writes. The metadata alone isn't enough,
+because producers in other languages write it too.
 """
 
 from __future__ import annotations
 
 import zlib
-from contextlib import suppress
-from functools import cache
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final
 
@@ -44,26 +42,12 @@ METADATA_COMPRESSED_SHA256: Final = "compressed-sha256"
 GZIP_WINDOW_BITS: Final = 16 + zlib.MAX_WBITS
 """The ``wbits`` value that selects the gzip format in zlib."""
 
-_OLDEST_ISAL: Final = (2, 32)
-"""Older versions of ISA-L, the C library in ``isal``, had bugs on some processors."""
-
 _OWN_HEADER: Final = b"\x1f\x8b\x08\x00"
 """The start of a gzip header that has no optional fields, such as a file name."""
 
 _MIN_INPUT_BYTES: Final = 64 * KIB
 _USUAL_RATIO: Final = 4
 """Sizes the input for a large read. More input would be slower, because each read copies the part that it leaves."""
-
-
-@cache
-def fast_zlib() -> ModuleType | None:
-    """Return isal's replacement for zlib, or None if it's missing, broken, or too old."""
-    with suppress(Exception):  # an optional speedup must never stop a publisher or a consumer
-        from isal import ISAL_MAJOR_VERSION, ISAL_MINOR_VERSION, isal_zlib
-
-        if (ISAL_MAJOR_VERSION, ISAL_MINOR_VERSION) >= _OLDEST_ISAL:
-            return isal_zlib
-    return None
 
 
 def is_compressed(stored: StoredObject) -> bool:
@@ -123,9 +107,9 @@ class _GzipBody:
     """A `ByteStream` that decompresses a single gzip member, producing only as many bytes as each read asks for."""
 
     def __init__(self, body: ByteStream, *, has_own_metadata: bool) -> None:
+        self._has_own_metadata = has_own_metadata
         self.can_idle = can_idle(body)
         self._body = body
-        self._has_own_metadata = has_own_metadata
         self._library: ModuleType = zlib
         self._decompressor: Any = None
 
@@ -155,7 +139,9 @@ class _GzipBody:
 
     def _choose_decompressor(self, first_input: bytes) -> None:
         if self._has_own_metadata and first_input.startswith(_OWN_HEADER):
-            self._library = fast_zlib() or zlib
+            from isal import isal_zlib  # most payloads aren't compressed
+
+            self._library = isal_zlib
         self._decompressor = self._library.decompressobj(GZIP_WINDOW_BITS)
 
     def _next_input(self, output_bytes: int) -> bytes:

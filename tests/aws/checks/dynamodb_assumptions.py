@@ -9,24 +9,11 @@ from claim_check.aws.session import shared
 from claim_check.dynamodb.client import transact
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import CommitFailed
-from tests.aws.checks.direct import direct_call
 from tests.aws.deployed_app import unique
 from tests.aws.runner import Mismatch, Undecided, expect, needs_aws
 
 _WRITERS = 8
 _ROUNDS = 10
-
-
-@needs_aws
-def dynamodb_accepts_the_direct_clients_requests(app):
-    table = app.outputs["Results"]
-    key = {"pk": {"S": unique()}}
-    add = _increment_request(app, key)
-    direct_call("dynamodb", "PutItem", TableName=table, Item=key | {"bytes": {"B": b"\xff"}})
-    direct_call("dynamodb", "UpdateItem", **add | {"UpdateExpression": "SET n = :n"})  # safe to repeat
-    direct_call("dynamodb", "TransactWriteItems", TransactItems=[{"Update": add}], ClientRequestToken=str(uuid.uuid4()))
-    found = direct_call("dynamodb", "BatchGetItem", RequestItems={table: {"Keys": [key], "ConsistentRead": True}})
-    expect("items", found["Responses"][table], [key | {"bytes": {"B": "/w=="}, "n": {"N": "2"}}])
 
 
 @needs_aws

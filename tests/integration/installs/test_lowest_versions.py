@@ -30,9 +30,7 @@ VERSION_DEPENDENT = {
 }
 LIBRARY_TESTS = (
     "aws/test_ca_bundle.py",
-    "aws/test_direct_client.py",
-    "aws/test_direct_client_address.py",
-    "aws/test_direct_sender.py",
+    "aws/test_requests.py",
     "dynamodb/test_client.py",
     "aws/test_forks.py",
     "ingest/test_table.py",
@@ -41,6 +39,8 @@ LIBRARY_TESTS = (
     "aws/test_sqs.py",
     "aws/test_tenant_signature.py",
     "aws/test_tenants.py",
+    "payloads/test_checksums.py",
+    "payloads/test_decompression.py",
     "payloads/test_lost_values.py",
     "payloads/test_parsing.py",
     "rows/test_alias_paths.py",

@@ -15,7 +15,7 @@ from benchmarks.figures import peers
 from benchmarks.pipeline import claim_record, handle
 from benchmarks.stand import Stand
 from claim_check.aws import wiring
-from claim_check.aws.ca_bundle import read_ca_bundle_once
+from claim_check.aws.botocore_fixes import read_ca_bundle_once
 from claim_check.aws.session import Clients
 from claim_check.settings import ConsumerSettings
 from tests.support.programs import needs
@@ -70,13 +70,12 @@ def test_ten_connections_read_the_bundle_once(bundle, reads):
     assert reads == [str(bundle)]
 
 
-def test_a_consumer_reads_the_ca_bundle_only_twice_for_a_batch_of_ten_messages(bundle, reads, monkeypatch):
-    monkeypatch.setattr("claim_check.aws.direct_client._INTERCEPTING", ())  # other tests import some of them
+def test_a_consumer_reads_the_ca_bundle_once_per_service_for_a_batch_of_ten_messages(bundle, reads, monkeypatch):
     monkeypatch.setattr(wiring, "shared", cache(Clients))
     settings = ConsumerSettings.from_environment(peers.SETTINGS | peers._IN_LAMBDA)
     consumer = wiring.consumer(settings, handler=lambda message, _: message.read())
     handle(consumer, [claim_record("bench", str(number), len(PAYLOAD)) for number in range(10)])
-    assert reads == [str(bundle)] * 2
+    assert reads == [str(bundle)] * 3
 
 
 def test_the_ssl_context_for_a_proxy_reads_the_ca_bundle_once(server, bundle, reads):

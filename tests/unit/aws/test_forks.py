@@ -14,8 +14,7 @@ import pytest
 from botocore.credentials import RefreshableCredentials
 
 from claim_check import Event, Producer
-from claim_check.aws.direct_client import DirectClient
-from claim_check.aws.forks import refresh_per_process
+from claim_check.aws.botocore_fixes import refresh_per_process
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.aws.session import Clients, shared
 from claim_check.metrics import Metric
@@ -40,7 +39,6 @@ def aws(monkeypatch):
         server.connections.append(threading.current_thread())
         return 200, {}, b"" if request.service == "s3" else ACCEPTED
 
-    monkeypatch.setattr("claim_check.aws.direct_client._INTERCEPTING", ())  # other tests import moto
     with scripted_aws(monkeypatch) as server:
         server.connections = []
         server.respond = respond
@@ -98,10 +96,8 @@ def without_the_internals_of_botocore(_):
 
 
 CALLS = {
-    "direct send": lambda _: publishing(),
-    "send by boto3": lambda _: publishing(DIRECT_CALLS="false"),
-    "direct write": lambda _: putting(DirectClient(shared(), "dynamodb")),
-    "write by boto3": lambda _: putting(shared().dynamodb),
+    "send": lambda _: publishing(),
+    "write": lambda _: putting(shared().dynamodb),
     "S3": lambda _: lambda: bool(shared().s3.put_object(Bucket="bucket", Key="key", Body=b"1")),
     "own session": lambda _: putting(Clients(boto3.Session(region_name="eu-west-1")).dynamodb),
     "proxy": through_a_proxy,
@@ -143,7 +139,7 @@ LOCKS = {
 @pytest.mark.parametrize("lock", LOCKS)
 def test_a_lock_that_is_held_at_the_fork_does_not_block_the_child(lock):
     def publish_with_a_new_producer():
-        return publishing(DIRECT_CALLS="false")()
+        return publishing()()
 
     publish_with_a_new_producer()
     with held_by_another_thread(LOCKS[lock](shared())):

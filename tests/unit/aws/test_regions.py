@@ -57,7 +57,6 @@ def test_region_of_extracts_the_region_from_urls_and_arns(address, region):
     assert region_of(address) == region
 
 
-@pytest.mark.parametrize("direct", ["true", "false"])
 @pytest.mark.parametrize(
     "destination, region",
     [
@@ -67,8 +66,8 @@ def test_region_of_extracts_the_region_from_urls_and_arns(address, region):
         ("http://localhost:4566/000000000000/orders", "eu-west-1"),
     ],
 )
-def test_a_producer_sends_to_the_region_of_its_destination(aws, destination, region, direct):
-    variables = {"BUCKET": "bucket", "QUEUE_URL": destination, "BEFORE_SEND_SECONDS": "1", "DIRECT_CALLS": direct}
+def test_a_producer_sends_to_the_region_of_its_destination(aws, destination, region):
+    variables = {"BUCKET": "bucket", "QUEUE_URL": destination, "BEFORE_SEND_SECONDS": "1"}
     variables["INLINE"] = "auto"  # a topic's payloads would go to S3
     producer = Producer.from_environment({f"CLAIM_CHECK_{name}": value for name, value in variables.items()})
     producer.publish(Event.json(1, event_type="Ordered", tenant_id="acme"))

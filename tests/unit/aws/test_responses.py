@@ -3,8 +3,8 @@
 import pytest
 from botocore.exceptions import ClientError
 
+from claim_check.aws.botocore_fixes import UnreadableResponse
 from claim_check.aws.failures import kind_of
-from claim_check.aws.responses import UnreadableResponse
 from claim_check.aws.session import shared
 from claim_check.messages.payload_kinds import UnverifiedClaim
 from claim_check_ops.operations.dlq.role import ConsumerRole

@@ -6,7 +6,7 @@ import pytest
 from botocore.exceptions import UnknownServiceError
 from botocore.loaders import Loader
 
-from claim_check.aws.service_models import ServiceModels
+from claim_check.aws.botocore_fixes import ServiceModels
 from claim_check.aws.session import Clients
 
 

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import zlib
-
 import pytest
+from awscrt.checksums import crc32, crc32c, crc64nvme
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check.payloads import checksums
 from claim_check.payloads.checksums import ALGORITHMS, Algorithm, running
 
 CHECK_VALUES: dict[Algorithm, str] = {  # of "123456789", as the catalogue of CRC algorithms has them
@@ -29,21 +27,10 @@ def test_each_algorithm_matches_its_published_check_value(algorithm: Algorithm) 
         assert value.digest().hex() == CHECK_VALUES[algorithm]
 
 
-@given(st.binary(max_size=3000), st.integers(0, 3000), st.integers(1, 3))
-def test_the_pure_python_crc_implementation_matches_zlib_crc32(content: bytes, cut: int, times: int) -> None:
-    """The folded blocks give what byte after byte gives: here that of the C library, for the one CRC it has."""
-    content *= times
-    ours = checksums._ReflectedCrc(0xEDB88320, 32)
-    ours.update(content[:cut])
-    ours.update(content[cut:])
-    assert ours.digest() == zlib.crc32(content).to_bytes(4, "big")
-
-
-@pytest.mark.parametrize("polynomial, width", [(checksums._CRC32C, 32), (checksums._CRC64NVME, 64)])
-@pytest.mark.parametrize("length", [0, 1, 511, 512, 513, 4096, 100_003])
-def test_the_folded_crc_matches_the_bytewise_crc_for_large_blocks(polynomial: int, width: int, length: int) -> None:
-    content = bytes(index * 31 % 251 for index in range(length))
-    folded, plain = (checksums._ReflectedCrc(polynomial, width) for _ in range(2))
-    folded.update(content)
-    plain._step(content)
-    assert folded.digest() == plain.digest()
+@pytest.mark.parametrize("algorithm, reference", [("CRC32", crc32), ("CRC32C", crc32c), ("CRC64NVME", crc64nvme)])
+@given(st.binary(max_size=3000), st.integers(0, 3000))
+def test_each_crc_matches_that_of_aws_wherever_the_content_is_cut(algorithm, reference, content, cut):
+    ours = running(algorithm)
+    for piece in (content[:cut], b"", content[cut:]):
+        ours.update(piece)
+    assert int.from_bytes(ours.digest(), "big") == reference(content)

@@ -11,6 +11,8 @@ import random
 import tempfile
 import tracemalloc
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -38,7 +40,7 @@ from claim_check.publish.producer import Producer
 from claim_check.settings import ForeignMessages
 from claim_check.spec.limits import MIB
 from claim_check.testing import InMemoryObjects
-from tests.support.compressors import compressing_with
+from tests.support.compressors import compressing_with_zlib
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import BUCKET, EVENT_TYPE, TENANT, Fakes
 from tests.support.pages import DOCS
@@ -54,12 +56,6 @@ VECTOR = json.loads((DOCS / "reference" / "message-vectors.json").read_text(enco
 IN_PARTS = {"multipart_threshold": 20_000, "part_bytes": 30_000}
 SHRINKS_ONLY_WITH_ZLIB = random.Random(0).randbytes(30_000) * 2
 """isal doesn't find a repetition this far back."""
-
-
-@pytest.fixture(autouse=True, params=["isal", "zlib"])
-def compressor(request):
-    with compressing_with(request.param):
-        yield request.param
 
 
 def producer_of(world, setting="gzip", *, wire_format="claim-check", **options):
@@ -176,6 +172,28 @@ def test_memory_use_does_not_depend_on_the_payload_size(tmp_path):
         tracemalloc.stop()
 
 
+def test_threads_can_compress_at_the_same_time():
+    objects = InMemoryObjects()
+    contents = [random.Random(seed).randbytes(300_000).hex().encode() for seed in range(10)]
+    with ThreadPoolExecutor(10) as pool:
+        claims = list(pool.map(PayloadStore(BUCKET, objects=objects, compression="gzip").put, contents))
+    assert [gzip.decompress(objects.content(BUCKET, claim.key)) for claim in claims] == contents
+
+
+def test_a_progress_callback_can_stop_the_compression():
+    """That's how a canceled task stops."""
+
+    def stop_once_hashed(step, done, total):
+        steps.append((step, done == total))
+        if steps.count(("hash", True)) > 1:
+            raise PublishError("canceled")
+
+    world, steps = Fakes(), []
+    with pytest.raises(PublishError, match="canceled"):
+        producer_of(world).publish(event(io.BytesIO(CONTENT)), on_progress=stop_once_hashed)
+    assert world.objects.keys(BUCKET) == []
+
+
 def test_an_unknown_compression_is_rejected():
     with pytest.raises(InvalidSetting, match="compression = 'zstd': must be 'gzip' or None"):
         PayloadStore(BUCKET, objects=InMemoryObjects(), compression="zstd")
@@ -201,11 +219,13 @@ def test_republishing_an_event_with_different_compression_reuses_the_stored_payl
 
 @pytest.mark.parametrize("options", [{}, IN_PARTS], ids=["whole", "in parts"])
 @pytest.mark.parametrize("content", [CONTENT, SHRINKS_ONLY_WITH_ZLIB], ids=["both shrink it", "one shrinks it"])
-def test_an_event_that_is_republished_with_the_other_compressor_is_a_duplicate(compressor, content, options):
+@pytest.mark.parametrize("first, second", [(compressing_with_zlib, nullcontext), (nullcontext, compressing_with_zlib)])
+def test_an_event_that_is_republished_with_the_other_compressor_is_a_duplicate(first, second, content, options):
     world = Fakes()
     elsewhere = Fakes()
-    claim = producer_of(world, **options).publish(event(content)).payload
-    with compressing_with("zlib" if compressor == "isal" else "isal"):
+    with first():
+        claim = producer_of(world, **options).publish(event(content)).payload
+    with second():
         assert producer_of(world, **options).publish(event(content)).payload == claim
         other = producer_of(elsewhere, **options).publish(event(content)).payload
     assert stored(elsewhere, other) != stored(world, claim)
@@ -223,7 +243,7 @@ def test_key_fingerprint_and_deduplication_id_do_not_depend_on_compression():
     assert ours.message.deduplication_id == plain.message.deduplication_id
 
 
-@pytest.mark.parametrize("compressor", ["zlib"], indirect=True)  # needs the same compressed bytes twice
+@compressing_with_zlib()  # needs the same compressed bytes twice
 def test_republishing_raises_payload_conflict_if_the_object_is_truncated_and_has_no_checksum(monkeypatch):
     world = Fakes()
     claim = producer_of(world).publish(event()).payload

@@ -4,6 +4,7 @@ import gzip
 import io
 import random
 import tracemalloc
+from contextlib import nullcontext
 from functools import partial
 from unittest.mock import Mock
 
@@ -16,7 +17,7 @@ from claim_check.payloads.decompression import payload_body
 from claim_check.payloads.objects import OpenedObject, StoredObject
 from claim_check.spec.limits import KIB, MIB
 from claim_check.testing import InMemoryObjects
-from tests.support.compressors import compressing_with
+from tests.support.compressors import compressing_with_zlib
 
 pytestmark = pytest.mark.medium(keep_every=5)
 
@@ -26,9 +27,10 @@ NETWORK_PIECES = [*range(1, 30), MIB]
 
 
 @pytest.fixture(autouse=True, params=["isal", "zlib"])
-def library(request):
-    with compressing_with(request.param):
-        yield request.param
+def library(request, monkeypatch):
+    if request.param == "zlib":  # as for another producer's object
+        monkeypatch.setattr("claim_check.payloads.decompression._OWN_HEADER", b"another header")
+    return request.param
 
 
 @pytest.fixture
@@ -55,10 +57,10 @@ def pieces_of(stored, *, length=None, network_bytes=MIB, read_bytes=MIB):
     return iter(partial(body.read, read_bytes), b"")
 
 
-@pytest.mark.parametrize("writer", ["isal", "zlib"])
-def test_isal_reads_this_librarys_objects_if_it_is_installed(writer, library, isal_decompressor):
+@pytest.mark.parametrize("writer", [nullcontext, compressing_with_zlib])
+def test_isal_reads_this_librarys_objects(writer, library, isal_decompressor):
     store = PayloadStore("bucket", objects=InMemoryObjects(), compression="gzip")
-    with compressing_with(writer):
+    with writer():
         claim = store.put(CONTENT)
     with store.open(claim) as stream:
         assert stream.read() == CONTENT

@@ -6,12 +6,10 @@ from unittest import mock
 
 import pytest
 from botocore.exceptions import ClientError
-from urllib3.exceptions import ConnectTimeoutError
 
-from claim_check.aws.direct_client import _RejectedError
 from tests.aws import report
 from tests.aws.account import Account, Rejected, confirmed_account
-from tests.aws.checks import direct, guarantees
+from tests.aws.checks import guarantees
 from tests.aws.deployed_app import DeployedApp
 from tests.aws.runner import FAILED, PASSED, UNDECIDED, Mismatch, Result, Runner, Undecided, needs_aws
 
@@ -76,14 +74,6 @@ def test_throttling_lasts_until_the_deadline_but_a_denial_ends_a_wait(code, endi
 
     with pytest.raises(ending, match=code):
         DeployedApp(AWS, "run", {}, patience=0, lambda_=None).eventually("a line", attempt)
-
-
-def test_a_direct_call_is_retried_after_a_slow_connection_but_not_after_a_rejection():
-    with mock.patch.object(direct, "DirectClient") as client:
-        client()._call_directly.side_effect = [ConnectTimeoutError(), "response", _RejectedError("HTTP 400"), "unused"]
-        assert direct.direct_call("sqs", "ReceiveMessage") == "response"
-        with pytest.raises(Mismatch, match="HTTP 400"):
-            direct.direct_call("sqs", "ReceiveMessage")
 
 
 def test_a_multipart_upload_with_one_part_is_not_taken_for_a_single_request(monkeypatch):

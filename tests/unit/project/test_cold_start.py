@@ -4,11 +4,9 @@ import json
 import subprocess
 import sys
 
-import boto3
 import pytest
 
 from benchmarks.stand import Stand
-from claim_check.aws.session import Clients
 from claim_check.settings import ConsumerSettings, ProducerSettings
 
 pytestmark = pytest.mark.medium
@@ -62,14 +60,3 @@ def test_importing_the_limits_module_does_not_load_the_rest_of_the_library() -> 
     )
     done = subprocess.run([sys.executable, "-c", program], check=True, capture_output=True, text=True)
     assert done.stdout.splitlines() == ["claim_check claim_check.spec claim_check.spec.limits", "True True"]
-
-
-def test_botocore_s3_clients_have_boto3s_transfer_methods(tmp_path, monkeypatch) -> None:
-    for name, value in Stand.bare_environment().items():
-        monkeypatch.setenv(name, value)
-    clients = Clients()
-    before = clients.s3
-    assert isinstance(clients.session, boto3.Session)
-    for client in (before, clients.s3_signing):
-        with pytest.raises(FileNotFoundError):
-            client.upload_file(str(tmp_path / "missing"), "bucket", "key")

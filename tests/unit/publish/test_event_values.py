@@ -27,6 +27,10 @@ class Kind(str, enum.Enum):  # noqa: UP042 - its format differs from its value
     PLACED = "OrderPlaced"
 
 
+class Rate(Decimal, enum.Enum):
+    LOW = Decimal("0.07")
+
+
 @dataclasses.dataclass
 class Line:
     price: Decimal
@@ -54,6 +58,8 @@ def encoded(document):
         (datetime(2026, 7, 6, 10, tzinfo=UTC), '"2026-07-06T10:00:00+00:00"'),
         ({date(2026, 7, 6): ID, Status.PAID: Status.PAID}, f'{{"2026-07-06":"{ID}","paid":"paid"}}'),
         ([Line(Decimal("2.5"))], '[{"price":2.5}]'),
+        (["\0", Decimal(1), {"\0": '"\0'}, Decimal(2)], r'["\u0000",1,{"\u0000":"\"\u0000"},2]'),
+        ([Rate.LOW], "[0.07]"),
         ([np.int64(3), np.float64(19.99), np.array([19.99], dtype="float32")], "[3,19.99,[19.99]]"),
     ],
 )

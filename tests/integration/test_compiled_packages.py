@@ -1,48 +1,35 @@
-"""A new project's function reads with isal once its owner adds the package, as the publishing guide describes."""
+"""A new project's function can use the library's compiled dependencies on the emulator, with no lock of its own."""
 
 import hashlib
-import re
-import subprocess
-import sys
 from pathlib import Path
 
 from claim_check import Event, Producer
 from demo.waiting import wait_until
 from tests.support.compressed_pipeline import CONTENT
 from tests.support.deployed import deploy, run_command
-from tests.support.pages import DOCS
 from tests.support.projects import SHARED_BUILDS, synthesize_project
-from tests.support.unlocked_packages import EXCLUDE_NEWER
 
 HANDLER = """
-import hashlib, os, sys
+import hashlib, os
 
+import anycrc.crc, chardet, isal.isal_zlib
 from claim_check import Table
 
 
 def handle(message, tx):
     sha256 = hashlib.sha256(message.read()).hexdigest()
-    isal = getattr(sys.modules.get("isal"), "__file__", "")
-    row = {"pk": sha256, "isal": isal, "handler": __file__}
+    chardet.detect("Zürich".encode())
+    files = [module.__file__ for module in (anycrc.crc, chardet, isal.isal_zlib)]
+    row = {"pk": sha256, "files": files, "handler": __file__}
     tx.put(Table(os.environ["INVOICES_TABLE"], partition_key="pk"), row)
 """
 
 
-def add_isal(project):
-    guide = (DOCS / "guides" / "publishing.md").read_text(encoding="utf-8")
-    (project / "requirements.in").write_text(re.search(r"`(isal>=[\d.]+)`", guide)[1])
-    lock = ["pip", "compile", "--universal", "--generate-hashes", "requirements.in", "-o", "requirements.lock"]
-    subprocess.run([sys.executable, "-m", "uv", "--quiet", *lock, *EXCLUDE_NEWER], cwd=project, check=True)
-    stack = project / "invoices_stack.py"
-    stack.write_text(stack.read_text().replace("compression=", 'requirements_lock="requirements.lock", compression='))
-
-
-def test_a_function_reads_with_the_isal_in_its_own_requirements(embedded_aws, tmp_path, monkeypatch):
+def test_a_function_imports_the_compiled_packages_from_its_asset(embedded_aws, tmp_path, monkeypatch):
     aws = embedded_aws
     project = tmp_path / "project"
     run_command(aws, "init", str(project)).check_returncode()
     (project / "invoices" / "handler.py").write_text(HANDLER)
-    add_isal(project)
     deploy(aws, synthesize_project(project, tmp_path / "assembly", SHARED_BUILDS))
 
     for name, value in aws.environment().items():
@@ -54,4 +41,4 @@ def test_a_function_reads_with_the_isal_in_its_own_requirements(embedded_aws, tm
 
     assert row["pk"]["S"] == hashlib.sha256(CONTENT).hexdigest()
     asset = Path(row["handler"]["S"]).parents[1]
-    assert Path(row["isal"]["S"]) == asset / "isal" / "__init__.py"
+    assert [Path(file["S"]).is_relative_to(asset) for file in row["files"]["L"]] == [True] * 3

@@ -1,0 +1,220 @@
+"""What the library changes in botocore's clients, where botocore has no setting. `claim_check.aws.session` applies it.
+
+Lambda can update botocore without a deployment, so each use of a private attribute allows for its absence.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import threading
+from contextlib import suppress
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any, Final
+
+from botocore.exceptions import DataNotFoundError, HTTPClientError
+from botocore.loaders import Loader, instance_cache
+from botocore.parsers import ResponseParserFactory
+from urllib3 import PoolManager
+
+from claim_check.errors import InvalidSetting
+from claim_check.runtime import PerProcess
+
+# --- Responses that don't come from AWS ------------------------------------------------------------------------------
+
+_WEB_PAGE: Final = re.compile(
+    rb"(\xef\xbb\xbf)?\s*(<\?xml[^>]*>\s*)?(<!--.*?-->\s*)*+<(!doctype\s+html|html|head|body|title|h1|div|p)\b",
+    re.IGNORECASE | re.DOTALL,
+)
+
+
+class UnreadableResponse(HTTPClientError):
+    """The response couldn't be parsed, but the request may have taken effect.
+
+    The error doesn't quote the response body, which can contain payloads.
+    """
+
+    fmt = "The response (HTTP {status}) is incomplete, or does not come from an AWS service"
+
+
+class CheckedParsers(ResponseParserFactory):
+    """Replaces a session's ``response_parser_factory``, so that a proxy's HTML page is an error that callers handle.
+
+    botocore's own parser may raise any exception for it, such as `KeyError`, or report success with an empty result.
+    """
+
+    def create_parser(self, protocol_name: str) -> Any:
+        """Return a parser that raises `UnreadableResponse` for truncated or non-AWS responses."""
+        return _CheckedParser(super().create_parser(protocol_name), is_json=protocol_name.endswith("json"))
+
+
+def check_responses(client: Any) -> None:
+    """Give `CheckedParsers` to a new client from a caller's session, without changing that session."""
+    endpoint: Any = getattr(client, "_endpoint", None)
+    if not hasattr(endpoint, "_response_parser_factory"):
+        raise InvalidSetting(
+            "boto3_session: the responses to its clients cannot be checked with this version of botocore. "
+            "Fix: upgrade claim-check-sqs, or leave out the session and set AWS_PROFILE"
+        )
+    endpoint._response_parser_factory = CheckedParsers()  # noqa: SLF001 - only a session has a public setting for it
+
+
+class _CheckedParser:
+    def __init__(self, parser: Any, *, is_json: bool) -> None:
+        self._parser = parser
+        self._is_json = is_json
+
+    def parse(self, response: dict[str, Any], shape: object) -> dict[str, Any]:
+        status = response["status_code"]
+        try:
+            parsed: dict[str, Any] = self._parser.parse(response, shape)
+            is_empty = parsed.keys() <= {"ResponseMetadata"}
+        except Exception:  # noqa: BLE001 - the parsers have no common exception class
+            raise UnreadableResponse(status=status) from None
+        if status < HTTPStatus.MULTIPLE_CHOICES and self._is_foreign(response["body"], is_empty=is_empty):
+            raise UnreadableResponse(status=status)
+        return parsed
+
+    def _is_foreign(self, body: object, *, is_empty: bool) -> bool:
+        if not isinstance(body, bytes) or not body.strip():
+            return False
+        if not self._is_json:  # even if the result isn't empty, because a web page can have an ETag header too
+            return _WEB_PAGE.match(body) is not None
+        if not is_empty:
+            return False
+        try:
+            json.loads(body)
+        except ValueError:
+            return True
+        return False
+
+
+# --- Forked processes ------------------------------------------------------------------------------------------------
+
+
+def connect_per_process(client: Any) -> None:
+    """Make a new client open separate connections in each process that uses it. It keeps its event hooks.
+
+    Two processes that share a connection read each other's responses, so a rejected message can look accepted. See
+    docs/internals/decisions.md#each-process-has-its-own-state.
+    """
+    set_aside = PerProcess(partial(_set_connections_aside, client))
+
+    def before_send(**_: object) -> None:
+        set_aside.get()
+
+    client.meta.events.register("before-send", before_send)
+
+
+def _set_connections_aside(client: Any) -> list[object]:
+    """Give a client empty connection pools, and return the old pools without closing them.
+
+    Closing the old pools could block on a lock that was inherited from the parent process.
+    """
+    try:
+        http_session = client._endpoint.http_session  # noqa: SLF001 - botocore has no public way to replace them
+        managers = [http_session._manager, *http_session._proxy_managers.values()]  # noqa: SLF001 - no public API
+        inherited = [manager.pools for manager in managers]
+    except AttributeError:
+        client.close()
+        return []
+    for manager in managers:
+        manager.pools = PoolManager().pools
+    return inherited
+
+
+def refresh_per_process(credentials: object) -> None:
+    """Let a forked process refresh credentials, even if a parent thread held the refresh lock during the fork.
+
+    The first call for a set of credentials must happen before any other thread uses them.
+    """
+    lock_type = type(threading.Lock())  # the lock's name is private
+    attributes = getattr(credentials, "__dict__", {})
+    for name, value in list(attributes.items()):
+        if isinstance(value, lock_type):
+            attributes[name] = _RefreshLock()
+
+
+class _RefreshLock:
+    """Replaces the lock that botocore holds while it refreshes credentials.
+
+    Each process gets its own `threading.Lock`, so a forked child never waits for a lock that its parent held.
+    """
+
+    def __init__(self) -> None:
+        self._lock = PerProcess(threading.Lock)
+
+    def __getattr__(self, name: str) -> object:
+        return getattr(self._lock.get(), name)
+
+    def __enter__(self) -> None:
+        self._lock.get().acquire()
+
+    def __exit__(self, *_: object) -> None:
+        self._lock.get().release()
+
+
+# --- The cold start --------------------------------------------------------------------------------------------------
+
+
+def read_ca_bundle_once(client: Any) -> None:
+    """Make a new client's connections reuse the certificates already loaded into their shared TLS context.
+
+    botocore would load the bundle again for each connection, which is slower than the handshake. It still decides what
+    to trust and verify.
+    """
+    with suppress(AttributeError, LookupError, TypeError):
+        http_session = client._endpoint.http_session  # noqa: SLF001 - botocore has no setting for it
+        _skip_repeated_loads(http_session._manager.connection_pool_kw["ssl_context"])  # noqa: SLF001 - no public API
+        new_context = http_session._get_ssl_context  # noqa: SLF001 - each proxy gets its own context
+
+        def new_proxy_context(*arguments: object, **options: object) -> object:
+            context = new_context(*arguments, **options)
+            _skip_repeated_loads(context)
+            return context
+
+        http_session._get_ssl_context = new_proxy_context  # noqa: SLF001 - no public API
+
+
+def _skip_repeated_loads(context: Any) -> None:
+    load = context.load_verify_locations
+    loaded_versions: set[object] = set()
+    lock = PerProcess(threading.Lock)
+
+    def load_if_changed(cafile: str | None = None, *other_sources: object, **options: object) -> None:
+        if not cafile or any(other_sources) or options:
+            load(cafile, *other_sources, **options)
+            return
+        status = Path(cafile).stat()
+        version = (cafile, status.st_ino, status.st_size, status.st_ctime_ns, status.st_mtime_ns)
+        with lock.get():
+            if version not in loaded_versions:  # the bundle can be replaced while a worker is running
+                load(cafile)
+                loaded_versions.add(version)
+
+    context.load_verify_locations = load_if_changed
+
+
+class ServiceModels(Loader):
+    """A loader that scans botocore's 400+ service folders only if a model isn't found, rather than on every load."""
+
+    def __init__(self, search_paths: list[str]) -> None:
+        super().__init__(extra_search_paths=search_paths, include_default_search_paths=False)
+
+    @instance_cache
+    def load_service_model(self, service_name: str, type_name: str, api_version: str | None = None) -> Any:
+        try:
+            return _OneService(service_name, self.search_paths).load_service_model(service_name, type_name, api_version)
+        except DataNotFoundError:
+            return super().load_service_model(service_name, type_name, api_version)
+
+
+class _OneService(Loader):
+    def __init__(self, name: str, search_paths: list[str]) -> None:
+        super().__init__(extra_search_paths=search_paths, include_default_search_paths=False)
+        self._name = name
+
+    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002 - botocore's signature
+        return [self._name]
