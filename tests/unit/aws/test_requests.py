@@ -98,5 +98,5 @@ def test_a_malformed_write_gets_a_clear_error_without_botocores_validation(write
             write(tx)
         errors.append(raised.value)
 
-    run(handler, {})
+    run(handler, b"")
     assert len(errors) == 1

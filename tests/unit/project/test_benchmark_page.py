@@ -118,7 +118,7 @@ def test_the_single_core_figure_is_omitted_with_a_note_if_cpu_pinning_is_unavail
 
     monkeypatch.setattr(peers.child, "run", run)
     figures = list(peers._cpu_times({}))
-    assert ["one core" in figure.name for figure in figures] == [False, False]
+    assert ["one core" in figure.name for figure in figures] == [False]
     assert "one core is left out" in figures[0].how
 
 
