@@ -97,8 +97,9 @@ class VerifiedStream(io.BufferedReader):
     def open_text(self, encoding: str | None = None, *, errors: str = "strict") -> io.TextIOWrapper:
         """Open the payload as a text file, from the beginning. See `Message.open_text`."""
         payload = self._payload
-        start = open_stream(payload).read(text.start_size(payload.content_type))
-        decoding = text.decoding_of(start, payload.content_type, encoding, errors)
+        # A stream that can't be read twice keeps only its first piece.
+        content = open_stream(payload) if payload.seekable else io.BytesIO(payload.read_at(0, CHUNK_BYTES))
+        decoding = text.choose_decoding(content, payload.content_type, encoding, errors)
         return text.open_text(_Cursor(payload), decoding, buffer_size=_buffer_size(payload))
 
     def text(self, encoding: str | None = None, *, errors: str = "strict") -> str:
