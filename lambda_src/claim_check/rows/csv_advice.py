@@ -44,12 +44,12 @@ def for_row_without_values(table: _Table, line: int, cells: list[str]) -> str:
     return f"{skip}, but only if they never hold data" if skip else ""
 
 
-def for_total(table: _Table, line: int) -> str:
-    """Suggest how to skip a total, or to read it as data."""
+def for_total_or_note(table: _Table, line: int) -> str:
+    """Suggest how to skip a total or a note, or to read it as data."""
     as_data = f"pass format={FileFormat(footer_rows=0)} to read every row as data"
     if footer := _for_footer(table, line):
         return f"{footer}, or {as_data}"
-    return f"{as_data}. If no data follows the total, set footer_rows to the number of lines from there to the end"
+    return f"{as_data}. If no data follows that line, set footer_rows to the number of lines from there to the end"
 
 
 def for_wrong_width(table: _Table, line: int, cells: list[str]) -> str:

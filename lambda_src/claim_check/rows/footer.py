@@ -9,10 +9,13 @@ from typing import Final, TypeVar
 
 from claim_check.errors import InvalidPayload
 from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.csv_records import Record, follows_empty_row
+from claim_check.rows.header import is_value
 
 _Record = TypeVar("_Record")
 
 MAX_GUESSED_FOOTER_ROWS: Final = 10
+_MAX_NOTES: Final = 50
 
 
 def without_footer(
@@ -48,3 +51,30 @@ def footer_from(
                 return None
         return FileFormat(footer_rows=rows)
     return None
+
+
+def without_notes(records: Iterator[Record], header: Record, on_note: Callable[[Record], None]) -> Iterator[Record]:
+    """Yield the records that aren't notes, which end the file, follow an empty row, and fill only their first cell.
+
+    A spreadsheet pads a note to the table's width, so it would otherwise pass for a row.
+    """
+    held: list[Record] = []
+    above = header
+    for record in records:  # yield the record itself, because it may carry a run; see `bypass`
+        cells = record[1]
+        is_alone = not cells[-1] and not any(cells[1:])  # an unpadded note is rejected for its width
+        if (
+            is_alone
+            and (held or follows_empty_row(record, above))
+            and len(held) < _MAX_NOTES
+            and not is_value(cells[0])
+        ):
+            held.append(record)
+        else:
+            if held:
+                yield from held
+                held.clear()
+            yield record
+        above = record
+    for record in held:
+        on_note(record)

@@ -152,10 +152,10 @@ def test_a_header_with_digits_logs_no_warning(caplog, content):
     assert caplog.messages == []
 
 
-@pytest.mark.parametrize("note", ["A note", "Amount"])
+@pytest.mark.parametrize("note", ["A note{} with a comma", "Amount"])
 @pytest.mark.parametrize("separator", ",;\t")
-def test_the_error_for_a_long_csv_title_suggests_the_correct_number_of_lines_to_skip(note, separator):
-    content = f"{note}\n" * 25 + ORDERS.replace(",", separator)
+def test_the_error_for_a_long_title_that_may_be_a_table_suggests_the_lines_to_skip(note, separator):
+    content = f"{note.format(separator)}\n" * 25 + ORDERS.replace(",", separator)
     assert "FileFormat(title_rows=25)" in error_of(content, Order)
     assert len(read(content, Order, format=FileFormat(title_rows=25))) == 2
 

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime
 from functools import lru_cache, partial
 from itertools import compress, repeat
 from operator import not_
 from typing import Any, Final, NamedTuple
 
 from claim_check.rows.cell_readers import CACHED_CELLS, CellReader, CellReaders, Clue
+from claim_check.rows.field_types import DATETIME
 from claim_check.rows.formats import Table
 from claim_check.rows.instances import InstancePlanner
 from claim_check.rows.models import Field, Model
 from claim_check.rows.notations import LONGEST_VALUE
 from claim_check.rows.rejects import InvalidRow
-from claim_check.rows.runs.plain_columns import Column, PlainColumns
+from claim_check.rows.runs.plain_columns import Column, PlainColumns, split_clocks
 from claim_check.rows.runs.stretches import ABSENT, MIN_RUN_ROWS, Attempts, Run, Stretch
 
 _INVALID_CELL: Final = (InvalidRow, ValueError, ArithmeticError, RecursionError)
@@ -144,6 +146,16 @@ class RunConverter:
         cell_types: set[type] = set(map(type, cells)) if self._table.is_json else {str}
         if plain := self._plain_columns.convert(field, cells, cell_types):
             return plain
+        if field.type is DATETIME and cell_types == {str} and (split := split_clocks(cells)):
+            with_sample_clock, clocks, sample_clock = split
+            days = self._cell_by_cell(field, read, with_sample_clock, cell_types)
+            if days.values[0].timetz() == sample_clock:  # otherwise a stated format gives the digits another meaning
+                values = list(map(datetime.combine, days.values, clocks))
+                resolutions = [of_day and f"{value};" for of_day, value in zip(days.resolutions, values, strict=False)]
+                return Column(values, days.clues, resolutions)
+        return self._cell_by_cell(field, read, cells, cell_types)
+
+    def _cell_by_cell(self, field: Field, read: CellReader, cells: Sequence[Any], cell_types: set[type]) -> Column:
         can_have_notes = field.type.notation or field.raw_notation
         if can_have_notes:
             read = partial(_read_with_notes, self._readers, read)

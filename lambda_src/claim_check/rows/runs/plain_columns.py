@@ -9,15 +9,16 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Callable, Sequence
-from datetime import date, datetime
+from datetime import date, datetime, time
 from decimal import Decimal
+from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from claim_check.rows.cell_readers import CellReaders, Clue
+from claim_check.rows.cell_readers import CACHED_CELLS, CellReaders, Clue
 from claim_check.rows.date_formats import ISO_DATE_FORMAT
 from claim_check.rows.field_types import ANY, DATE, DATETIME, DECIMAL, FLOAT, INTEGER, STRING
 from claim_check.rows.models import Field
-from claim_check.rows.notations import DECIMAL_MARKS, NUMBERS, possible_numbers
+from claim_check.rows.notations import DECIMAL_MARKS, NUMBERS, THOUSANDS_MARKS, possible_numbers, read_time
 
 
 def _column_pattern(cell: str) -> re.Pattern[str]:
@@ -29,13 +30,29 @@ _DATES: Final = _column_pattern(r"\d{4}-\d\d-\d\d")
 _TIMESTAMPS: Final = _column_pattern(r"\d{4}-\d\d-\d\d[T ](?!24)\d\d:\d\d(?::\d\d(?:\.\d{1,9}+)?)?(?:Z|[-+]\d\d:\d\d)?")
 """Leaves ``24:00`` to the row-by-row code, which records how it was read in a load's digest."""
 
-_NUMBERS: Final = {mark: _column_pattern(rf"-?\d{{1,30}}+(?:[{mark}]\d{{1,30}}+)?") for mark in DECIMAL_MARKS}
+_CLOCK_FORMS: Final = {
+    " 13:14": r"(?:[01]?\d|2[0-3]):[0-5]\d",
+    " 13:14:15": r"(?:[01]?\d|2[0-3]):[0-5]\d:[0-5]\d",
+    " 01:14 PM": r"(?:0?[1-9]|1[0-2]):[0-5]\d [AP]M",
+    " 01:14:15 PM": r"(?:0?[1-9]|1[0-2]):[0-5]\d:[0-5]\d [AP]M",
+}
+"""A sample of each form of clock, and its pattern."""
 
-_THREE_DECIMALS: Final = {mark: re.compile(rf"[{mark}]\d\d\d\n") for mark in DECIMAL_MARKS}
+_LOCAL_TIMESTAMPS: Final = {
+    sample: _column_pattern(rf"(?!\d{{4}}-)\d{{1,4}}[-/.]\w{{1,3}}[-/.]\d{{1,4}} {clock}")
+    for sample, clock in _CLOCK_FORMS.items()
+}
+_CLOCK: Final = re.compile(r" (.*)")
+_read_clock: Final = lru_cache(CACHED_CELLS)(read_time)
+
+_NUMBERS: Final = {
+    mark: _column_pattern(rf"-?(?:[1-9]\d{{0,2}}+(?:[{other}]\d\d\d){{1,9}}+|\d{{1,30}}+)(?:[{mark}]\d{{1,30}}+)?")
+    for mark, other in THOUSANDS_MARKS.items()
+}
+
+_LAST_THREE_DIGITS: Final = re.compile(r"[.,]\d\d\d\n")
 _AMBIGUOUS_NUMBER: Final = re.compile(r"-?[1-9]\d{0,2}[.,]\d{3}")
 """Matches a number whose mark could also separate thousands, such as ``1.250``, but not ``0.250`` or ``1000.250``."""
-
-_MARKS: Final = {convention: mark for mark, convention in DECIMAL_MARKS.items()}
 
 
 class Column(NamedTuple):
@@ -98,27 +115,58 @@ class PlainColumns:
         return Column(list(map(parse, cells))) if is_plain else None
 
     def _numbers(self, field: Field, cells: Sequence[str]) -> Column | None:
-        convention = self._readers.decimal_convention(field)
-        mark = _MARKS[convention]
-        is_known_plain = self._readers.is_all_plain(field)
-        text = "" if is_known_plain else _matching_text(_NUMBERS[mark], cells)
-        if not is_known_plain and not text:
-            return None
-        with_points = cells if mark == "." else [cell.replace(mark, ".") for cell in cells]
-        values = list(map(Decimal if field.type is DECIMAL else float, with_points))
-        proof = Clue(field, NUMBERS, "", {convention: None})
-        clues = [proof if mark in cell else None for cell in cells] if self._needs_clues and mark in text else []
-        if not _THREE_DECIMALS[mark].search(text):
+        parse = Decimal if field.type is DECIMAL else float
+        mark = self._readers.decimal_mark(field)
+        if self._readers.is_all_plain(field):
+            return Column(list(map(parse, _without_marks(cells, mark))))
+        text = _matching_text(_NUMBERS[mark], cells)
+        may_be_ambiguous = _LAST_THREE_DIGITS.search(text)
+        if may_be_ambiguous or not text:
+            self._readers.irregular_fields.add(field.name)  # so that a later pass checks these numbers too
+        if not text:
+            mark = THOUSANDS_MARKS[mark]  # unless a cell is ambiguous, the mark that was merely assumed doesn't matter
+            text = "" if self._readers.has_convention(field) else _matching_text(_NUMBERS[mark], cells)
+            if not text or _LAST_THREE_DIGITS.search(text):
+                return None
+        other = THOUSANDS_MARKS[mark]
+        plain = _without_marks(cells, mark)
+        values = list(map(parse, plain))
+        proof = Clue(field, NUMBERS, "", {DECIMAL_MARKS[mark]: None})
+        has_clues = self._needs_clues and (mark in text or other in text)
+        clues = [proof if mark in cell or other in cell else None for cell in cells] if has_clues else []
+        if not may_be_ambiguous:
             return Column(values, clues, only_proof=proof)
 
-        self._readers.irregular_fields.add(field.name)  # so that a later pass looks for these numbers too
+        matches = map(_AMBIGUOUS_NUMBER.fullmatch, cells)
         if self._needs_clues:
-            example = f"1{mark}250"  # the evidence counts ambiguous numbers, but never uses their digits
-            ambiguous = Clue(field, NUMBERS, example, possible_numbers(example))
-            matches = map(_AMBIGUOUS_NUMBER.fullmatch, cells)
-            clues = [ambiguous if match else clue for match, clue in zip(matches, clues, strict=True)]
-        resolutions = (f"{cell};" if _AMBIGUOUS_NUMBER.fullmatch(cell) else "" for cell in with_points)
-        return Column(values, clues, list(resolutions) if self._needs_resolutions else ())
+            # The evidence counts ambiguous numbers, but never uses their digits.
+            ambiguous = {one: Clue(field, NUMBERS, f"1{one}250", possible_numbers(f"1{one}250")) for one in ".,"}
+            clues = [ambiguous[match[0][-4]] if match else clue for match, clue in zip(matches, clues, strict=True)]
+        pairs = zip(cells, plain, strict=True) if self._needs_resolutions else ()
+        return Column(
+            values, clues, [f"{number};" if _AMBIGUOUS_NUMBER.fullmatch(cell) else "" for cell, number in pairs]
+        )
+
+
+def _without_marks(numbers: Sequence[str], decimal_mark: str) -> Sequence[str]:
+    """Write numbers as Python does, with a decimal point and without thousands separators."""
+    text = "\n".join(numbers)
+    plain = text.replace(THOUSANDS_MARKS[decimal_mark], "").replace(",", ".")
+    return numbers if plain == text else plain.split("\n")
+
+
+def split_clocks(cells: Sequence[str]) -> tuple[list[str], list[time], time] | None:
+    """Split off the clocks of timestamps such as ``01/31/2026 14:30``, or return None unless all have the same form.
+
+    Each cell gets the same sample clock instead, so that the cells of one day are equal, and are parsed only once.
+    """
+    for sample, pattern in _LOCAL_TIMESTAMPS.items():
+        if text := _matching_text(pattern, cells):
+            days = [cell.partition(" ")[0] + sample for cell in cells]
+            clocks = _CLOCK.findall(text)
+            is_iso = not sample.endswith("M") and len("".join(clocks)) == len(cells) * (len(sample) - 1)
+            return days, list(map(time.fromisoformat if is_iso else _read_clock, clocks)), read_time(sample.lstrip())
+    return None
 
 
 def _matching_text(pattern: re.Pattern[str], cells: Sequence[str]) -> str:
