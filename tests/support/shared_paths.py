@@ -10,12 +10,27 @@ def send_distinct(world, count, *, size=0, inline=False):
     return [world.send(world.envelope(name.encode().ljust(size), identity=name, inline=inline)) for name in names]
 
 
+_waiting = {}
+
+
+def count_waiters(monkeypatch):
+    """Make `waiters` and `wait_for_waiters` work in this test."""
+    wait = paths.ReservedPaths._wait
+
+    def counted(self, names, *, in_handler):
+        _waiting[self] = in_handler
+        try:
+            return wait(self, names, in_handler=in_handler)
+        finally:
+            _waiting.pop(self, None)
+
+    monkeypatch.setattr(paths.ReservedPaths, "_wait", counted)
+
+
+def waiters(*, aborted=False):
+    """Count the messages that are waiting for a path, either in their handlers or after being aborted."""
+    return list(_waiting.values()).count(not aborted)
+
+
 def wait_for_waiters(count, *, aborted=False):
-    """Wait until this many messages are waiting for a path, either in their handlers or after being aborted."""
-    users = paths._users.get()
-
-    def waiters():
-        with users.changed:
-            return sum(bool(one._awaited) and one._is_in_download != aborted for one in users.messages)
-
-    wait_for(lambda: waiters() >= count, f"{count} messages that wait for a path")
+    wait_for(lambda: waiters(aborted=aborted) >= count, f"{count} messages that wait for a path")

@@ -158,7 +158,6 @@ class Permits:
         ends_at = time.monotonic() + seconds
         with self._changed:
             self._waiting[permit] = need
-            permit.paths.waits_for_space = True
             try:
                 while not self.take(permit, need):
                     if self._is_deadlocked(permit):
@@ -170,7 +169,6 @@ class Permits:
                 return True
             finally:
                 del self._waiting[permit]
-                permit.paths.waits_for_space = False
                 self._changed.notify_all()
 
     def release(self, permit: Permit) -> None:

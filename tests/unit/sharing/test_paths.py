@@ -24,7 +24,7 @@ from claim_check.sharing.permits import Permits
 from claim_check.spec.limits import MIB
 from tests.support.harness import DOCUMENTS, settings
 from tests.support.protocol_handlers import tampered
-from tests.support.shared_paths import send_distinct, wait_for_waiters
+from tests.support.shared_paths import count_waiters, send_distinct, wait_for_waiters, waiters
 from tests.support.worker_world import make_worker, wait_for
 
 pytestmark = pytest.mark.medium(keep_every=3)
@@ -35,15 +35,16 @@ LONGEST_WAIT = "claim_check.sharing.permits._MAX_WAIT_SECONDS"
 @pytest.fixture(autouse=True)
 def new_process(monkeypatch):
     monkeypatch.setattr(paths, "_users", PerProcess(paths._Users))
-    monkeypatch.setattr(paths, "_STALL_SECONDS", 60)
+    monkeypatch.setattr(paths, "_WAIT_SECONDS", 60)
     monkeypatch.setattr("claim_check.handler.shared_loop.BLOCKED_SECONDS", 0.2)  # handlers poll for their neighbors
+    count_waiters(monkeypatch)
     yield
     assert paths._users.get().messages == []
 
 
 @pytest.fixture
 def impatient(monkeypatch):
-    monkeypatch.setattr(paths, "_STALL_SECONDS", 0)
+    monkeypatch.setattr(paths, "_WAIT_SECONDS", 0)
 
 
 @pytest.fixture
@@ -166,28 +167,19 @@ def test_a_handler_may_remove_the_folder_that_another_is_waiting_for(world, path
     deliver(world, handler, send_distinct(world, 2))
 
 
-def test_handlers_that_wait_together_are_not_aborted_behind_a_slow_one(world, path, monkeypatch):
-    calls = []
-
+@pytest.mark.usefixtures("impatient")
+def test_handlers_that_are_aborted_behind_a_slow_one_complete_in_the_same_attempt(world, path):
     def handler(message, tx):
-        calls.append(message.message_id)
         message.download(path)
         if not stored(world):
-            messages = paths._users.get().messages
-            wait_for(lambda: sum(bool(one._unguarded) for one in messages) == 2, "the waiters to see each other")
-            monkeypatch.setattr(paths, "_STALL_SECONDS", 0)
-            with paths._users.get().changed:
-                assert not any(one._may_be_deadlocked() for one in messages)
+            wait_for_waiters(2, aborted=True)
         store(message, tx, path.read_text())
 
     deliver(world, handler, send_distinct(world, 3))
-    assert len(calls) == 3
 
 
 @pytest.mark.usefixtures("impatient")
-@pytest.mark.parametrize("longest_wait", [0, 60])
-def test_a_handler_is_not_aborted_while_the_file_is_being_written(world, path, monkeypatch, longest_wait):
-    monkeypatch.setattr(LONGEST_WAIT, longest_wait)
+def test_a_handler_is_not_aborted_while_the_file_is_being_written(world, path):
     waits = []
 
     class Slow(io.BytesIO):
@@ -196,7 +188,7 @@ def test_a_handler_is_not_aborted_while_the_file_is_being_written(world, path, m
                 waits.append(pool.submit(stream_of(b"second", second).save, path))
                 wait_for(lambda: second.turn.has_waited, "the second message to wait")
                 with paths._users.get().changed:
-                    assert second.paths._awaited
+                    assert not second.paths._is_time_to_abort(first.paths._held)
             return super().read(size)
 
     with new_permit(world) as second, ThreadPoolExecutor() as pool, new_permit(world) as first:
@@ -229,20 +221,17 @@ def test_a_path_and_something_else_can_be_taken_in_opposite_orders(world, path, 
     deliver(world, handler, send_distinct(world, 6, size=2 * MIB), memory_budget_bytes=5 * MIB)
 
 
-def test_a_download_that_is_held_up_by_its_own_messages_wait_can_be_part_of_a_deadlock(world, path):
-    other = path.with_name("other")
-    with new_permit(world, 900) as first, ThreadPoolExecutor() as pool, new_permit(world) as second:
-        stream_of(b"second", second).save(other)
-        with first.paths.writing(path):
-            assert first.paths._is_writing()
-            pool.submit(stream_of(b"first", first).save, other)
-            wait_for_waiters(1)
-            assert not first.paths._is_writing()
+def test_the_wait_for_a_download_that_is_held_up_ends_too(world, path, monkeypatch):
+    monkeypatch.setattr(LONGEST_WAIT, 0)
+    with new_permit(world) as first, new_permit(world) as second:
+        first.paths.reserve(path, before_waiting=list)
+        with first.paths.writing(path), pytest.raises(StartOver):
+            stream_of(b"second", second).save(path)
 
 
 @pytest.mark.parametrize("again", [False, True])
 def test_a_handler_that_guards_the_path_with_its_own_lock_completes(world, path, monkeypatch, again):
-    monkeypatch.setattr(paths, "_STALL_SECONDS", 0.05 if again else 60)
+    monkeypatch.setattr(paths, "_WAIT_SECONDS", 0.05 if again else 60)
     lock = threading.Lock()
 
     def handler(message, tx):
@@ -265,7 +254,7 @@ def test_a_handler_with_its_own_lock_is_called_once_even_in_a_transaction(world,
         message.end_reading()  # as the first SQL statement does
         with lock:
             store(message, tx, message.download(path).read_text())
-        wait_for(lambda: any(one._awaited for one in paths._users.get().messages) or stored(world), "a waiter")
+        wait_for(lambda: waiters() or stored(world), "a waiter")
 
     deliver(world, handler, send_distinct(world, 2))
     assert len(calls) == 2
