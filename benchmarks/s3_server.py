@@ -26,8 +26,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from benchmarks.certificates import make_certificate
 from benchmarks.figure import BenchmarkError
-from claim_check_ops.local.installation import EmbeddedAwsError, cache_folder
-from claim_check_ops.local.server_package import ServerPackage
+from claim_check_ops.local.installation import EmbeddedAwsError, ServerPackage, cache_folder
 
 WEED_VARIABLE: Final = "CLAIM_CHECK_BENCH_WEED"
 

@@ -34,7 +34,7 @@ def settle(aws: EmbeddedAws, *queue_urls: str) -> None:
 
 def _queued_messages(aws: EmbeddedAws) -> dict[str, list[dict]]:
     """Return every queue's messages, by the queue's name, without receiving them."""
-    queues = json.loads(aws._server.request("/_ministack/sqs/messages"))["messages"][ACCOUNT_ID][REGION]
+    queues = json.loads(aws.request("/_ministack/sqs/messages"))["messages"][ACCOUNT_ID][REGION]
     return {url.rpartition("/")[2]: messages for url, messages in queues.items()}
 
 

@@ -18,7 +18,7 @@ from claim_check.errors import ClaimCheckError
 from claim_check.messages.delivery import queue_name
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check_ops.local.embedded_aws import EmbeddedAws, metric_documents
-from claim_check_ops.local.inside.queue_calls import ATTRIBUTE as CALL_COUNTS
+from claim_check_ops.local.inside.answers import CALL_COUNTS
 from claim_check_ops.local.isolation import replace_environment
 from claim_check_ops.shell.aws import event_source_mappings, find_queue, listed
 

@@ -9,7 +9,7 @@ from aws_cdk import aws_dynamodb as dynamodb
 
 from claim_check import sql
 from claim_check.sql import connecting as postgres
-from claim_check_ops.local.postgres_programs import programs_folder
+from claim_check_ops.local.postgres import programs_folder
 from tests.support.simulation.shop import pipeline
 
 _RESTORED = "restored-inbox"

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from claim_check.settings import ConsumerSettings, IngestSettings
-from claim_check_ops.local.inside import one_message
+from claim_check_ops.local.inside.functions import take_one_message
 
 
 def invocations_of(variables):
     service = SimpleNamespace(_sqs_esm_concurrency=lambda *_: 5)
-    one_message.install(service)
+    take_one_message(service)
     return service._sqs_esm_concurrency(None, None, {"Environment": {"Variables": variables}})
 
 

@@ -5,13 +5,13 @@ from types import SimpleNamespace
 import pytest
 from botocore.loaders import Loader
 
-from claim_check_ops.local.inside.protocols import install
+from claim_check_ops.local.inside.answers import read_only_protocols
 
 
 @pytest.fixture
 def responses():
     module = SimpleNamespace(_BOTOCORE_NAME={"monitoring": "cloudwatch"}, _service_model=lambda name: f"all of {name}")
-    install(module)
+    read_only_protocols(module)
     return module
 
 
