@@ -12,7 +12,7 @@ from claim_check.spec.limits import MIB
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, describe
 from claim_check_cdk.functions.handler_code import HandlerCode
-from claim_check_cdk.packaging import likely_secrets, vendored, wheels
+from claim_check_cdk.packaging import likely_secrets, wheels
 from claim_check_cdk.packaging.bundling import Bundle
 from claim_check_cdk.rules.asset_platform import check_platform
 from claim_check_cdk.rules.findings import Finding, check_final_template
@@ -66,29 +66,26 @@ class AssetChecks:
         )
         if not self.for_emulator:
             raise InvalidSettingsError(describe(self.owner), [mistake])
-        self._warn("asset-size", str(mistake))
+        report(self.owner, "asset-size", str(mistake))
 
     def _warn_of_old_boto3(self) -> None:
         versions = wheels.versions_in(self.bundle.path)
         problems = [wheels.unsupported(name, versions[name]) for name in ("boto3", "botocore") if name in versions]
         problem = next(filter(None, problems), None)
         if problem is not None:
-            self._warn("boto3-version", problem)
+            report(self.owner, "boto3-version", problem)
 
     def _warn_of_dependencies(self) -> None:
         for problem in self.bundle.warnings:
-            self._warn("dependencies", problem)
+            report(self.owner, "dependencies", problem)
         if self.code.has_own_modules and self.bundle.runtime_warning:
-            self._warn("dependencies", self.bundle.runtime_warning)
+            report(self.owner, "dependencies", self.bundle.runtime_warning)
 
     def _warn_of_secrets(self) -> None:
         in_code = likely_secrets.warning_about(self.bundle.own_files)
         in_members = likely_secrets.warning_about(self.bundle.member_files, source="their workspace member's sources")
         for warning in filter(None, (in_code, in_members)):
-            self._warn("likely-secret", warning)
-
-    def _warn(self, warning_id: str, text: str) -> None:
-        report(self.owner, warning_id, text)
+            report(self.owner, "likely-secret", warning)
 
     # --- The final template -------------------------------------------------------------------------------------------
 
@@ -96,7 +93,7 @@ class AssetChecks:
         resource = templates.resource_of(self.function)
         if resource is None or self._has_other_code(templates, resource):
             return
-        own = vendored.without_fallback(self.code.root) if self.code.root and self.code.has_own_modules else ()
+        own = wheels.vendored_without_fallback(self.code.root) if self.code.root and self.code.has_own_modules else ()
         yield from check_platform(resource, self.function, self.bundle.path, set_in="function_options", vendored=own)
 
     def _check_imports(self, templates: Templates) -> Iterator[Finding]:

@@ -18,7 +18,9 @@ from typing import Final
 from urllib.parse import urlsplit
 from urllib.request import url2pathname
 
-from claim_check_cdk.packaging.requirements import Lock, normalized
+from packaging.utils import canonicalize_name
+
+from claim_check_cdk.packaging.requirements import Lock
 
 _FIND_LINKS: Final = re.compile(r"(?:-f|--find-[a-z]+)[ =]*(.+)")
 _HASH: Final = re.compile(r"(?:--hash[ =]|#)(sha256|sha384|sha512)[:=](\w+)")
@@ -86,7 +88,7 @@ def _link_folders(lines: Sequence[tuple[Path, str]], base: Path) -> list[Path]:
 
 def _wheels_for(line: str, base: Path, linked: Sequence[Path]) -> list[Path]:
     if pin := _PIN.match(line):
-        return [wheel for wheel in linked if _release_of(wheel) == (normalized(pin[1]), pin[2])]
+        return [wheel for wheel in linked if _release_of(wheel) == (canonicalize_name(pin[1]), pin[2])]
     named = _WHEEL_FILE.match(line)
     wheel = base / _path(named["location"], base) if named else None
     return [wheel] if wheel and wheel.is_file() else []
@@ -100,7 +102,7 @@ def _path(location: str, base: Path) -> str:
 
 def _release_of(wheel_or_dist_info: Path) -> tuple[str, str]:
     name, _, rest = wheel_or_dist_info.stem.partition("-")
-    return normalized(name), rest.partition("-")[0]
+    return canonicalize_name(name), rest.partition("-")[0]
 
 
 def _hash_of(wheel: Path, algorithm: str) -> str:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import re
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from aws_cdk import aws_lambda as lambda_
+from packaging.tags import Tag, parse_tag
+from packaging.utils import canonicalize_name
 
-from claim_check_cdk.packaging.requirements import normalized
-from claim_check_cdk.packaging.wheel_tags import unfit_for_architecture, unfit_for_runtime
+from claim_check_cdk.packaging.lambda_runtime import AMAZON_LINUX_2023_SINCE_MINOR
 from claim_check_cdk.rules.findings import Finding
 from claim_check_cdk.rules.template import Resource, UnknownValueError
 
@@ -25,7 +28,7 @@ def check_platform(
 
     def check(option: str, value: str, installed_for: str, unfit: list[str]) -> Iterator[Finding]:
         if value == installed_for:
-            unfit = [name for name in unfit if normalized(name) in vendored]
+            unfit = [name for name in unfit if canonicalize_name(name) in vendored]
             cause = "into handler_package for another platform"
             fix = (
                 "delete them and their .dist-info folders, and install them again for Linux with glibc, "
@@ -50,3 +53,52 @@ def check_platform(
 def _architecture_of(function: Resource) -> str:
     listed: list[object] = function.get("Architectures", [])
     return function.expect(listed[0], str, "Architectures") if listed else "x86_64"
+
+
+# --- Wheel tags ------------------------------------------------------------------------------------------------------
+
+
+_TAG: Final = re.compile(r"^Tag: *([\w.]+-[\w.]+-[\w.]+)", re.MULTILINE)
+_AMAZON_LINUX_2_GLIBC_MINOR: Final = 26
+
+
+def unfit_for_runtime(folder: Path, runtime: str) -> list[str]:
+    """Return the packages in a folder that weren't compiled for a Python runtime, such as ``python3.13``."""
+    minor = runtime.removeprefix("python3.")
+    if not minor.isdecimal():
+        return []
+    return _without_tag(folder, lambda tag: _fits_python(tag, int(minor)) and _fits_glibc(tag, int(minor)))
+
+
+def unfit_for_architecture(folder: Path, architecture: str) -> list[str]:
+    """Return the packages in a folder that weren't compiled for Linux on ``arm64`` or ``x86_64``."""
+    machine = "aarch64" if architecture == "arm64" else architecture
+    return _without_tag(
+        folder, lambda tag: tag.platform == "any" or ("linux" in tag.platform and machine in tag.platform)
+    )
+
+
+def _without_tag(folder: Path, fits: Callable[[Tag], bool]) -> list[str]:
+    packages = []
+    fitting = set()  # An upgrade with pip leaves the old version's metadata behind.
+    for file in sorted(folder.glob("*.dist-info/WHEEL")):
+        tags = [tag for line in _TAG.findall(file.read_text("utf-8", "replace")) for tag in parse_tag(line)]
+        name = file.parent.name.partition("-")[0]
+        if any(map(fits, tags)):
+            fitting.add(name.lower())
+        elif tags:
+            packages.append(name)
+    return [name for name in packages if name.lower() not in fitting]
+
+
+def _fits_python(tag: Tag, minor: int) -> bool:
+    if tag.abi == "abi3":  # the stable ABI also works in every later version
+        return any(int(oldest) <= minor for oldest in re.findall(r"cp3(\d+)", tag.interpreter))
+    return tag.abi in {"none", f"cp3{minor}"}
+
+
+def _fits_glibc(tag: Tag, python_minor: int) -> bool:
+    if tag.abi != "none" and "musllinux" in tag.platform:
+        return False
+    needed = min(map(int, re.findall(r"manylinux_2_(\d+)", tag.platform)), default=0)
+    return python_minor >= AMAZON_LINUX_2023_SINCE_MINOR or needed <= _AMAZON_LINUX_2_GLIBC_MINOR

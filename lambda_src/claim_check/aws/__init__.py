@@ -1,1 +1,1 @@
-"""Adapters for S3, SQS, DynamoDB, and Powertools, and the factory functions that wire them together."""
+"""Adapters for AWS's services and for Powertools. `session` creates the clients, and `wiring` assembles everything."""

@@ -51,8 +51,8 @@ class StartOver(ConsumeError):
 class Paths:
     """The paths that a payload is saved to, if nobody competes for them. Consumers use `claim_check.sharing.paths`."""
 
-    def reserve(self, path: Path, *, before_waiting: Callable[[], None], in_transaction: bool) -> None:
-        """Reserve a path, waiting while another message has it. Raise `StartOver` if that may be a deadlock."""
+    def reserve(self, path: Path, *, before_waiting: Callable[[], None]) -> None:
+        """Reserve a path, waiting while another message has it. Raise `StartOver` if that takes too long."""
 
     def note_retry(self) -> None:
         """Record that the handler has caught `StartOver` and saves the payload again. That call won't commit."""

@@ -93,11 +93,7 @@ class Section(io.RawIOBase):
         return self._file.random_access
 
     def report(self, on_sent: Callable[[int], object]) -> None:
-        """Register a progress callback, which is called after each read.
-
-        ``on_sent`` receives the total number of bytes read so far. A multipart upload splits this section into parts,
-        and reads from all of those parts add to the same total.
-        """
+        """After each read, call ``on_sent`` with the bytes read so far, from this section and all of its parts."""
         self._file.on_sent = on_sent
 
     def section(self, part: Part, stopped: threading.Event) -> Section:

@@ -9,15 +9,16 @@ from __future__ import annotations
 
 import hashlib
 import os
+import sys
 import time
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
 
 from claim_check.errors import InvalidEvent
 from claim_check.messages.file_versions import file_version
-from claim_check.payloads.open_writers import may_be_unfinished
 from claim_check.payloads.sections import Section
 from claim_check.spec.limits import KIB
 
@@ -31,8 +32,7 @@ _START_BYTES: Final = 64 * KIB
 class WatchedFile:
     """A payload file that is waiting to be uploaded, with a snapshot of its size and hash for detecting changes.
 
-    The application can pass ``publish_batch`` a generator of events. The snapshot is taken when that generator yields
-    the event that has this file as its payload. The default field values describe a file that doesn't exist yet.
+    The snapshot is taken when a generator yields the file's event. The defaults describe a file that doesn't exist yet.
 
     Attributes:
         file: The path or open file to publish.
@@ -53,10 +53,7 @@ class WatchedFile:
     is_complete: bool = False
 
     def check_not_deleted(self) -> None:
-        """Raise `InvalidEvent` if the payload file has been deleted or moved since ``publish_batch`` received its path.
-
-        The check is skipped if the payload is an open file, or if the file didn't exist when the path was received.
-        """
+        """Raise `InvalidEvent` if the payload is a path whose file has gone since ``publish_batch`` received it."""
         if isinstance(self.file, Path) and self.version is not None and file_version(self.file) is None:
             raise InvalidEvent(
                 "payload",
@@ -139,3 +136,22 @@ def _hash_of_start(content: Section, length: int) -> str:
     for piece in content.pieces(length):
         digest.update(piece)
     return digest.hexdigest()
+
+
+_DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
+
+
+def may_be_unfinished(file: os.stat_result) -> bool:
+    """Whether this process has a file open for writing or appending, or the system can't tell, as on Windows."""
+    try:
+        import fcntl  # not available on Windows
+
+        descriptors = os.listdir(_DESCRIPTORS)  # noqa: PTH208 - only the names are needed, and there can be thousands
+    except (ImportError, OSError):
+        return True
+    for descriptor in map(int, descriptors):
+        with suppress(OSError):  # it has been closed since
+            is_same_file = os.path.samestat(os.fstat(descriptor), file)
+            if is_same_file and fcntl.fcntl(descriptor, fcntl.F_GETFL) & (os.O_WRONLY | os.O_RDWR):
+                return True
+    return False

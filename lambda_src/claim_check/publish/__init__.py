@@ -1,1 +1,1 @@
-"""Publishes events: decides whether a payload goes inline or to S3, and batches and sends the messages."""
+"""Publishes events: puts each payload inline or in S3, and sends its message. Start with `producer`."""

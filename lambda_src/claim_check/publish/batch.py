@@ -40,20 +40,15 @@ OnBatchProgress: TypeAlias = Callable[[int, Step, int, int], object]
 """A `claim_check.payloads.source.OnProgress` callback with the event's index as an extra first argument."""
 
 
+_Item = TypeVar("_Item")
+
+
 @dataclass(frozen=True, slots=True)
 class _Wave:
-    """A wave (a set of events that are prepared and sent together) whose messages are being sent.
-
-    Attributes:
-        refused: The events that couldn't be prepared, with their errors.
-        answers: A function that waits for the send results of the other events, and returns them.
-    """
+    """A wave in flight: the events that couldn't be prepared, and a function that waits for the others' answers."""
 
     refused: list[tuple[Draft, ClaimCheckError]]
     answers: Callable[[], list[list[tuple[Prepared, Answer]]]]
-
-
-_Item = TypeVar("_Item")
 
 
 class Batch:
@@ -135,7 +130,7 @@ class Batch:
     def _publish_window(
         self, window: windows.Window, trace_header: str | None, on_progress: OnBatchProgress | None
     ) -> None:
-        """Publish one window (a chunk of the batch's events), and wait for all of its results."""
+        """Publish one window, and wait for all of its results."""
         drafts: dict[int, Draft] = {}
         for index, (event, payload) in enumerate(window, start=len(self._results)):
             try:
@@ -143,19 +138,12 @@ class Batch:
                 drafts[index] = self._preparation.draft(index, event, trace_header, progress, payload)
             except ClaimCheckError as error:
                 self._record_failure(index, event, event.message_id, error)
-        if self._fifo:
-            items = [batching.Item(index, size=0, group=draft.group_id) for index, draft in drafts.items()]
-        else:
-            items = [batching.Item(index, size=0) for index in drafts]
+        items = [batching.Item(index, 0, draft.group_id if self._fifo else None) for index, draft in drafts.items()]
         for round_items in batching.rounds(items):
             self._publish_round([drafts[item.index] for item in round_items])
 
     def _publish_round(self, drafts: Sequence[Draft]) -> None:
-        """Publish a set of events that has at most one event from each FIFO message group.
-
-        The events are split into chunks of `WAVE` events, called waves. While the messages of one wave are being sent,
-        the next wave is prepared.
-        """
+        """Publish at most one event from each FIFO message group. Each wave is sent while the next is prepared."""
         free = []
         for draft in drafts:
             if self._fifo and draft.group_id in self._stopped_groups:
@@ -179,7 +167,7 @@ class Batch:
         return _Wave(refused, self._threads.start(self._sender.send, self._calls(prepared), wait=last))
 
     def _settle(self, wave: _Wave) -> None:
-        """Wait for SQS to respond to a wave (a chunk of events that were sent together), and record each result."""
+        """Wait for SQS to respond to a wave, and record each result."""
         failed = wave.refused
         for call in wave.answers():
             for prepared, answer in call:
@@ -197,10 +185,7 @@ class Batch:
         self._stopped_groups.add(draft.group_id)
 
     def _record_failure(self, index: int, event: Event, message_id: str | None, error: ClaimCheckError) -> None:
-        """Record that an event failed.
-
-        The error's traceback is removed, because its frames would keep the payloads of many events in memory.
-        """
+        """Record that an event failed, without the traceback, whose frames would keep many payloads in memory."""
         self._results[index] = self._sender.failed(event, message_id, error)
         chain: list[BaseException] = [error]
         for failure in chain:
@@ -214,17 +199,10 @@ class Batch:
         fitting: list[Prepared] = []
         for ten in _slices(prepared, self._limits.entries):
             sizes = [self._preparation.size(message) for message in ten]
-            if sum(sizes) <= self._limits.size:
-                fitting += ten
-                continue
-            chosen = batching.to_offload(
-                sizes, [self._preparation.size_in_s3(message) for message in ten], self._limits
-            )
-            for index, message in enumerate(ten):
-                if index in chosen:
-                    fitting.append(self._preparation.offload(message))
-                else:
-                    fitting.append(message)
+            chosen = []
+            if sum(sizes) > self._limits.size:
+                chosen = batching.to_offload(sizes, list(map(self._preparation.size_in_s3, ten)), self._limits)
+            fitting += [self._preparation.offload(one) if index in chosen else one for index, one in enumerate(ten)]
         items = [batching.Item(index, self._preparation.size(message)) for index, message in enumerate(fitting)]
         return [[fitting[item.index] for item in call] for call in batching.pack(items, self._limits)]
 

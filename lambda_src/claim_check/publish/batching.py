@@ -21,22 +21,13 @@ SQS: Final = Limits()
 
 
 def limits_of(destination: str, max_message_bytes: int) -> Limits:
-    """Return a destination's batch limits.
-
-    For a topic or an event bus, the total size of a batch must not exceed ``max_message_bytes``.
-    """
-    if destination.startswith("arn:"):
-        return Limits(size=max_message_bytes)
-    return SQS
+    """Return a destination's batch limits. A topic or an event bus limits a whole batch to ``max_message_bytes``."""
+    return Limits(size=max_message_bytes) if destination.startswith("arn:") else SQS
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A message that needs a place in a batch request, such as SendMessageBatch.
-
-    Attributes:
-        size: The message's size in bytes, including the space reserved for a tracer's attributes.
-    """
+    """A message to pack. ``size`` is in bytes, and includes the space reserved for a tracer's attributes."""
 
     index: int
     size: int

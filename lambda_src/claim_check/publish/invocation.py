@@ -13,6 +13,7 @@ Instead of ``payload``, a request can have ``payloadText`` (any string, sent as 
 from __future__ import annotations
 
 import base64
+import codecs
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
@@ -24,7 +25,7 @@ from claim_check.messages.json_encoding import encode_json
 from claim_check.messages.json_fields import parse_time
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.source import is_json_type
-from claim_check.payloads.text import START_BYTES, decoding_of
+from claim_check.payloads.text import declared_decoding
 from claim_check.publish.sender import Published
 from claim_check.spec.limits import KIB, LAMBDA_MAX_REQUEST_BYTES
 
@@ -95,8 +96,8 @@ def to_event(invocation: object, *, message_id: str) -> Event:
 
 def _check_charset(content: bytes, content_type: str) -> None:
     """Raise `InvalidEvent` if consumers would misread ``content``, which is UTF-8."""
-    encoding = decoding_of(content[:START_BYTES], content_type).encoding
-    if not encoding.startswith("utf-8") and content.decode(encoding, "replace") != content.decode():
+    encoding = declared_decoding(content_type).encoding
+    if not content.startswith(codecs.BOM_UTF8) and content.decode(encoding, "replace") != content.decode():
         raise InvalidEvent(
             "contentType",
             f"{shown(content_type)} would make consumers misread the text, which is stored as UTF-8",
@@ -145,11 +146,8 @@ def _payload(document: Mapping[str, Any]) -> tuple[str, bytes]:
     if len(given) > 1:  # many clients write their unset fields as null
         given = [name for name in given if document[name] is not None]
     if len(given) != 1:
-        limit = f"one of {', '.join(_PAYLOADS)}"
-        fix = "set exactly one of them"
-        if given:
-            raise InvalidEvent("payload", f"{' and '.join(given)} are set", limit=limit, fix=fix)
-        raise InvalidEvent("payload", "missing", limit=limit, fix=fix)
+        problem = f"{' and '.join(given)} are set" if given else "missing"
+        raise InvalidEvent("payload", problem, limit=f"one of {', '.join(_PAYLOADS)}", fix="set exactly one of them")
     (kind,) = given
     value = document[kind]
     if kind == "payload":

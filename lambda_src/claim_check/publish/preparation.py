@@ -152,19 +152,11 @@ class Preparation:
         return object_keys.message_group(event.tenant_id, event.group_id)
 
     def prepare_all(self, drafts: Sequence[Draft], threads: ParallelCalls) -> list[Prepared | ClaimCheckError]:
-        """Turn events whose IDs are assigned (``drafts``) into SQS messages, and return the results in order.
-
-        Small inline payloads are handled on the calling thread. Payloads that may need an S3 upload are handled on
-        ``threads``.
-        """
-        ready: dict[int, Prepared | ClaimCheckError] = {}
-        for draft in drafts:
-            if (small := self._prepare_small(draft)) is not None:
-                ready[draft.index] = small
-        others = [draft for draft in drafts if draft.index not in ready]
-        for draft, result in zip(others, threads.map(self._prepare_draft, others), strict=True):
-            ready[draft.index] = result
-        return [ready[draft.index] for draft in drafts]
+        """Build the drafts' messages, in order: small inline ones on this thread, and the others on ``threads``."""
+        small = [self._prepare_small(draft) for draft in drafts]
+        left = [draft for draft, prepared in zip(drafts, small, strict=True) if prepared is None]
+        others = iter(threads.map(self._prepare_draft, left))
+        return [prepared or next(others) for prepared in small]
 
     def _prepare_small(self, draft: Draft) -> Prepared | None:
         payload = draft.payload
@@ -263,13 +255,7 @@ class Preparation:
             deduplication_id=envelope.deduplication_id if self.fifo else None,
             trace_header=draft.trace_header,
         )
-        return Prepared(
-            envelope=envelope,
-            payload=payload,
-            message=message,
-            size=message.size,
-            draft=draft,
-        )
+        return Prepared(envelope=envelope, payload=payload, message=message, size=message.size, draft=draft)
 
     def size(self, prepared: Prepared) -> int:
         """Return a message's size in bytes, including the space reserved for a tracer's attributes."""

@@ -7,11 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from claim_check.errors import PublishError, Unavailable
-from claim_check.messages.delivery import (
-    MessageSender,
-    OutgoingMessage,
-    SendResult,
-)
+from claim_check.messages.delivery import MessageSender, OutgoingMessage, SendResult
 
 if TYPE_CHECKING:
     from claim_check.retry import Retry
@@ -56,9 +52,7 @@ def send_all(
                     for message in batch
                 ]
         for index, answer in zip(left, answers, strict=True):
-            results[index] = answer
-            if index in unanswered:
-                results[index] = replace(answer, sender_fault=False)
+            results[index] = replace(answer, sender_fault=False) if index in unanswered else answer
         left = [index for index in left if results[index].sqs_message_id is None and not results[index].sender_fault]
         if not left:
             break

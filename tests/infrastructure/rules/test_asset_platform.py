@@ -7,7 +7,7 @@ from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_secretsmanager as secretsmanager
 
 from claim_check_cdk import ClaimCheckFunction, DlqMonitor, MessageQueue, PostgresMigration, PostgresStore
-from claim_check_cdk.packaging.wheel_tags import unfit_for_architecture, unfit_for_runtime
+from claim_check_cdk.rules.asset_platform import unfit_for_architecture, unfit_for_runtime
 from tests.support.templates import errors_of, make_function, make_stack, without_function
 from tests.support.wheels import write_files
 
@@ -75,6 +75,17 @@ def test_an_override_is_reported_if_it_is_known_to_break_the_asset(tmp_path, ove
 
 
 @pytest.mark.slow
+def test_the_default_asset_is_checked_and_the_advice_ends_the_error():
+    stack = make_stack()
+    for name, options in (("Default", {}), ("Advised", {"architecture": lambda_.Architecture.X86_64})):
+        function = ClaimCheckFunction(stack, name, function_options=options).function
+        function.node.default_child.add_property_override("Architectures", ["x86_64"])
+    [error] = errors_of(stack, "asset-platform")
+    for part in ("Stack/Default/", "anycrc", "isal", "set the same architecture in function_options"):
+        assert part in error
+
+
+@pytest.mark.slow
 def test_the_librarys_own_driver_is_checked_and_the_advice_ends_the_error():
     stack = make_stack()
     store = store_in(stack)
@@ -87,8 +98,8 @@ def test_the_librarys_own_driver_is_checked_and_the_advice_ends_the_error():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_store, keeps_layer, count", [(True, True, 1), (False, True, 0), (True, False, 0)])
-def test_a_library_layer_is_checked_if_it_has_the_driver(has_store, keeps_layer, count):
+@pytest.mark.parametrize("has_store, keeps_layer, count", [(True, True, 1), (False, True, 1), (True, False, 0)])
+def test_a_library_layer_is_checked_if_the_function_keeps_it(has_store, keeps_layer, count):
     stack = make_stack()
     function = make_function(stack, timeout=cdk.Duration.minutes(3), memory_size=512)
     without_function(stack, store=store_in(stack) if has_store else None).add_consumer(function, library_layer=True)
