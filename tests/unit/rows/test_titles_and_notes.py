@@ -104,7 +104,7 @@ def test_the_header_of_an_empty_report_is_not_taken_for_a_row():
         "item,units\ntea,2\n\njam,3\nmilk,\n",
         "item,units\ntea,2\n\njam,\nmilk,1\n",
         "item,units\n\ntea,2\n\njam,3\n\nmilk,\n\n",
-        "id,units\n1,2\n2,3\n\n3,\n",
+        "id,units\n1,2\n2,3\n\n7,\n",
     ],
 )
 def test_empty_rows_among_the_data_lose_no_row(content, save):
