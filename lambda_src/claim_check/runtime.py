@@ -1,18 +1,21 @@
-"""Injectable clocks, randomness, IDs, and telemetry, along with handler deadlines and fork-safe state."""
+"""Time and waiting: injectable clocks, deadlines, retries of a call, and state that a fork must not inherit."""
 
 from __future__ import annotations
 
 import os
 import sys
+import threading
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from random import SystemRandom
-from typing import Final, Generic, TypeVar
+from typing import Final, Generic, Protocol, TypeVar
 
-from claim_check.errors import DeadlineExceeded, WorkerStopped
+from claim_check.errors import ConsumeError, DeadlineExceeded, Unavailable, WorkerStopped
+from claim_check.spec.backoff import Backoff
 from claim_check.telemetry import (
     Silent,
     Telemetry,
@@ -94,6 +97,21 @@ class Deadline:
         """Whether the worker is shutting down, in which case a load pauses before its next item."""
         self.stopped = False
         """Whether the message was abandoned because the worker is shutting down."""
+        self.seconds_before_start = 0.0
+        """How long the message's batch had been running when it started. In a worker, that's no time."""
+        self._excuses: list[Callable[[], ConsumeError | None]] = []
+
+    @contextmanager
+    def excusing_timeout(self, excuse: Callable[[], ConsumeError | None]) -> Iterator[None]:
+        """Let one of the library's own waits take the blame if Lambda times out in this block, to spare the attempt.
+
+        ``excuse`` returns the error to report in place of the timeout, or None if the handler is to blame.
+        """
+        self._excuses.append(excuse)
+        try:
+            yield
+        finally:
+            self._excuses.remove(excuse)
 
     def remaining(self) -> float:
         """Return the number of seconds left, which is never negative."""
@@ -124,3 +142,89 @@ class Deadline:
     def stop(self) -> None:
         """Abandon the message because the worker is shutting down. The attempt doesn't count."""
         self.stopped = self._closed = True
+
+
+# --- The library's blocking calls, during which other messages may use an async handler's event loop ----------------
+
+
+class _Borrower(Protocol):
+    def sharing_loop(self) -> AbstractContextManager[None]: ...
+
+    def give_back(self) -> None: ...
+
+    def take_back(self) -> None: ...
+
+
+class _ThreadState(threading.local):
+    borrower: _Borrower | None = None
+    """Set while the thread runs a step of an async handler's task."""
+
+
+this_thread: Final = PerProcess(_ThreadState)
+
+
+def blocking_call() -> AbstractContextManager[None]:
+    """Mark a block that waits for the network or for another message, and runs none of the application's code.
+
+    Enter it before taking a lock that messages share.
+    """
+    borrower = this_thread.get().borrower
+    return nullcontext() if borrower is None else borrower.sharing_loop()
+
+
+# --- Retrying one call to a service ---------------------------------------------------------------------------------
+
+_Answer = TypeVar("_Answer")
+
+DEDUPLICATION_SECONDS: Final = 300
+"""SQS forgets a deduplication ID after this long, so a later retry creates a new message."""
+
+LONGEST_CALL_SECONDS: Final = 45
+"""An upper bound on the duration of one AWS call, including the SDK's own retries. See `claim_check.aws.session`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Retry(Backoff):
+    """A policy for retrying a call in the current thread, with exponential backoff.
+
+    Attributes:
+        attempts: The maximum number of attempts, including the first.
+        budget: The latest that an attempt can start, in seconds after the first.
+    """
+
+    base: float = 0.2
+    cap: float = 10.0
+    attempts: int = 5
+    budget: float = DEDUPLICATION_SECONDS - LONGEST_CALL_SECONDS - 15.0
+
+    def tries(self, runtime: Runtime, *, started: float | None = None) -> Iterator[int]:
+        """Yield attempt numbers from 1, sleeping between them, until the attempts or the time budget run out.
+
+        To share the budget with earlier attempts, pass their start time on the monotonic clock as ``started``.
+        """
+        if started is None:
+            started = runtime.monotonic()
+        if runtime.monotonic() - started > self.budget:
+            return
+        yield 1
+        for number in range(2, self.attempts + 1):
+            pause = self.pause(number - 1, runtime.random())
+            if runtime.monotonic() + pause - started > self.budget:
+                return
+            runtime.sleep(pause)
+            yield number
+
+    def call(
+        self, function: Callable[[], _Answer], runtime: Runtime, *, also: type[Exception] = Unavailable
+    ) -> _Answer:
+        """Call a function, and retry while it raises `Unavailable` or the exception type ``also``.
+
+        If no attempt succeeds, the last error is raised.
+        """
+        problem: Exception = Unavailable("the retry time budget was used up")
+        for _ in self.tries(runtime):
+            try:
+                return function()
+            except (Unavailable, also) as error:
+                problem = error
+        raise problem

@@ -54,5 +54,5 @@ def publisher_shell(monkeypatch, folder):
         monkeypatch.delenv("AWS_ACCESS_KEY_ID")
         monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
         monkeypatch.setattr(boto3, "DEFAULT_SESSION", None)
-        monkeypatch.setattr("claim_check.retry.Retry.pause", lambda *_: 0)
+        monkeypatch.setattr("claim_check.runtime.Retry.pause", lambda *_: 0)
         yield server

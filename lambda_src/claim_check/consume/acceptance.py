@@ -7,15 +7,18 @@ wrong media type.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from claim_check.consume.outcomes import Reading
+from claim_check.consume.reasons import reason_of
 from claim_check.errors import (
+    InvalidEnvelope,
     PermanentError,
     Stale,
     UnsupportedVersion,
     UntrustedReference,
 )
+from claim_check.handler.calling import synchronous
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim, UnverifiedClaim
@@ -23,7 +26,7 @@ from claim_check.runtime import Runtime
 from claim_check.spec.object_keys import parse_object_key
 
 if TYPE_CHECKING:
-    from claim_check.foreign.decoder import Translate
+    from claim_check.foreign.decoder import Decoder, RawMessage, Translate
     from claim_check.messages.delivery import Delivery
     from claim_check.settings import ConsumerSettings, ForeignMessages
 
@@ -33,16 +36,8 @@ def read(
 ) -> Reading[Envelope]:
     """Decode a message, and check its tenant, event type and version, age, and payload location.
 
-    Args:
-        delivery: The received SQS message.
-        settings: The consumer's settings.
-        runtime: Provides the clock and telemetry.
-        translate: A function that runs the application's own decoder, if the settings name a decoder.
-
-    Returns:
-        A `Reading` that holds the decoded envelope. If a check failed, its ``error`` field says why. For an S3
-        notification that lists no files or several files, the envelope and the error are both None.
-        `claim_check.drops.processor` handles such notifications.
+    If a check fails, the result's ``error`` says why. For an S3 notification that lists no file or several, the result
+    has neither an envelope nor an error, and `claim_check.drops.processor` handles it.
     """
     envelope = None
     try:
@@ -55,6 +50,38 @@ def read(
     except PermanentError as error:
         return Reading(delivery, f"#{delivery.sqs_message_id}", envelope, _as_spelled(error, delivery, settings))
     return Reading(delivery, f"{envelope.tenant_id}#{envelope.idempotency_key}", envelope)
+
+
+def translator_for(decoder: Decoder | None, foreign: ForeignMessages | None) -> Translate | None:
+    """Wrap the application's decoder, if it has one, so that any failure in it rejects only the message being decoded.
+
+    Raises:
+        InvalidSetting: Calling the decoder wouldn't run its body, as with a generator function.
+    """
+    if decoder is None or foreign is None:
+        return None
+    from claim_check.foreign.decoder import translator  # most consumers have no decoder
+
+    call = synchronous(decoder)
+
+    def decode_or_reject(message: RawMessage) -> Any:
+        try:
+            return call(message)
+        except Exception as error:  # noqa: BLE001 - anything that a decoder raises must reject only its message
+            raise _refusal(error, decoder) from None
+        except SystemExit:
+            raise InvalidEnvelope("decode: called sys.exit(). Fix: raise an error, or return None") from None
+
+    return translator(decode_or_reject, foreign)
+
+
+def _refusal(error: Exception, decoder: Decoder) -> PermanentError:
+    """Convert a decoder's exception to an error that doesn't quote the message. A `PermanentError` keeps its code."""
+    reason = reason_of(error, decoder)
+    refusal = InvalidEnvelope(f"decode: {reason.text}")
+    if isinstance(error, PermanentError):
+        vars(refusal)["code"] = reason.code
+    return refusal
 
 
 def _as_spelled(error: PermanentError, delivery: Delivery, settings: ConsumerSettings) -> PermanentError:

@@ -1,7 +1,6 @@
 """Sends a copy of a message to the dead-letter queue, with the reason in a message attribute.
 
-`claim_check.consume.processor` marks the inbox row before and after the send, so that the next delivery can finish the
-job after a crash. See docs/internals/protocol.md#consumer.
+For the inbox row's part in that, see `claim_check.consume.giving_up`.
 """
 
 from __future__ import annotations
@@ -13,10 +12,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.errors import PublishError, Unavailable
+from claim_check.consume.outcomes import Outcome
+from claim_check.errors import ErrorCode, PublishError, Unavailable
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_fifo, json_attributes, reason_attributes
 from claim_check.messages.json_fields import format_time
 from claim_check.messages.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED
+from claim_check.metrics import Metric
 from claim_check.spec.limits import KIB, SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
 from claim_check.spec.wire_format import (
     ATTRIBUTE_DEAD_LETTERED,
@@ -181,3 +182,14 @@ class DeadLetterSender:
             raise PublishError(f"the dead-letter queue refused the copy: {result.error_code}")
         if result.sqs_message_id is None:
             raise Unavailable(f"the dead-letter queue did not accept the copy: {result.error_code}")
+
+
+def not_dead_lettered(error: Unavailable | PublishError, *, delay: int) -> tuple[str, Outcome]:
+    """Return the error code and the outcome for a message whose dead-lettering failed.
+
+    If SQS rejected the copy, as it does when a permission is missing, the later messages in the FIFO group don't wait,
+    because that kind of problem can last for hours.
+    """
+    if isinstance(error, Unavailable):
+        return ErrorCode.UNAVAILABLE, Outcome(Metric.RETRIED, hide_seconds=delay, infrastructure=True)
+    return ErrorCode.ACCESS_DENIED, Outcome(Metric.RETRIED, hide_seconds=delay, group_continues=True)

@@ -1,30 +1,29 @@
-"""Reports a handler that's still running when Lambda is about to end its process.
+"""A message's deadline in Lambda and in a worker, and the report of a handler whose process is about to end.
 
-With one message at a time, the handler has the invocation's own thread, so the invocation can't return without
-it. Lambda's timeout then leaves no trace of where the handler was, so another thread records that just before.
+With one message at a time, the handler has the invocation's own thread, so the invocation can't return without it.
+Lambda's timeout then leaves no trace of where the handler was, so another thread records that just before.
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import threading
-import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from types import TracebackType
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from claim_check.consume.outcomes import Outcome
-from claim_check.errors import ConsumeError, DeadlineExceeded, LostLease, NoTurn
+from claim_check.consume.outcomes import LEFT_TO_NEW_OWNER, Outcome
+from claim_check.errors import ConsumeError, DeadlineExceeded, ErrorCode, LostLease, NoTurn
 from claim_check.metrics import Metric
 from claim_check.runtime import Deadline, Runtime
 from claim_check.spec.limits import STOP_SECONDS
-from claim_check.telemetry.frames import frames_of
-from claim_check.telemetry.message_log import MessageLog
+from claim_check.telemetry.frames import frames_of, last_line, own_line, stack_of
+from claim_check.telemetry.message_log import MessageLog, Reason
+from claim_check.telemetry.own_code import OwnCode
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
-    from claim_check.sharing.excuses import Excuse
 
 _Fail: TypeAlias = Callable[[Exception], Outcome]
 
@@ -43,6 +42,12 @@ _LATE_SHARE: Final = 0.05
 """A message has started late if the messages before it took more than this share of the invocation's time."""
 
 
+_EXITED: Final = (
+    "SystemExit at {}: the process ends, and nothing more is committed. Fix: instead of exiting, raise an exception "
+    "to fail the message. Return only if the work is done, because that commits the writes so far"
+)
+
+
 class TimedOut(DeadlineExceeded):
     """The handler was still running at the function's timeout or the worker's time limit. The traceback shows where."""
 
@@ -51,10 +56,8 @@ class WatchedDeadline(Deadline):
     """The deadline of a message that's processed on the current thread, and whose timeout another thread can report.
 
     Attributes:
-        seconds_before_start: How long the batch had been running when this message started.
         started_late: Whether it had to wait long for the messages before it. Its timeout then costs no attempt.
         fail: Records the failure of the attempt that's running, if there is one.
-        excuses: Reasons why a timeout may not be the handler's fault, innermost last.
         reporting: Held while the timeout is being reported.
     """
 
@@ -71,7 +74,6 @@ class WatchedDeadline(Deadline):
         self.seconds_before_start = seconds_before_start
         self.started_late = one_message and seconds_before_start > _LATE_SHARE * (seconds_before_start + seconds)
         self.fail: _Fail | None = None
-        self.excuses: list[Excuse] = []
         self.reporting = threading.Lock()
         self._delivery = delivery
         self._thread = threading.get_ident()
@@ -87,7 +89,7 @@ class WatchedDeadline(Deadline):
     def excuse(self) -> ConsumeError | None:
         """Return the error to report in place of a timeout, or None if the handler would be to blame."""
         late = NoTurn(_STARTED_LATE) if self.started_late else None
-        return next(filter(None, [excuse() for excuse in self.excuses[::-1]]), late)
+        return next(filter(None, [excuse() for excuse in self._excuses[::-1]]), late)
 
     def refund(self, error: NoTurn) -> None:
         """Fail the running attempt without counting it. Close the deadline first, so that its handler can't commit."""
@@ -107,7 +109,7 @@ class WatchedDeadline(Deadline):
         try:
             outcome = self.fail(error)
         except LostLease:
-            return Outcome(None)
+            return LEFT_TO_NEW_OWNER
         return Outcome(outcome.name, hide_seconds=outcome.hide_seconds)
 
 
@@ -173,12 +175,34 @@ def abandon(deadlines: Iterable[WatchedDeadline]) -> None:
     refunding.join(STOP_SECONDS / 4)
 
 
-def stack_of(thread: int) -> TracebackType | None:
-    """Return where a thread is now, or None if it isn't running."""
-    innermost = sys._current_frames().get(thread)  # noqa: SLF001 - documented, and the only way to see another thread
-    if innermost is None:
-        return None
-    stack = None
-    for frame, line in traceback.walk_stack(innermost):
-        stack = TracebackType(stack, frame, frame.f_lasti, line or frame.f_code.co_firstlineno)
-    return stack
+class LeasedDeadline(Deadline):
+    """A worker's deadline. It can be hours away, but the worker keeps the message only while heartbeats go on.
+
+    Attributes:
+        lease_seconds: How long after the last heartbeat another worker may take over the message.
+        keep_alive: Called from another thread on every heartbeat. An open SQL transaction sets this to a function that
+            pings the database, so that the server doesn't end the transaction for being idle. Aurora DSQL isn't pinged.
+    """
+
+    def __init__(self, runtime: Runtime, seconds: float, *, lease_seconds: float) -> None:
+        super().__init__(runtime, seconds)
+        self._latest = self._at
+        self.lease_seconds = lease_seconds
+        self.keep_alive: Callable[[], None] = lambda: None
+
+    def reset(self) -> None:
+        """Undo `shorten`, so that a message's wait to run alone doesn't use up its handler's time limit."""
+        self._at = self._latest
+
+
+@contextmanager
+def logging_exit(log: MessageLog, *handlers: Callable[..., object]) -> Iterator[None]:
+    """Log where a handler calls `sys.exit`, but not its argument. A forked child exits unlogged."""
+    process = os.getpid()
+    try:
+        yield
+    except SystemExit as error:
+        if os.getpid() == process and type(error) is SystemExit:  # the test kit's subclass imitates a silent death
+            line = own_line(error, OwnCode(handlers)) or last_line(error)
+            log.uncounted_failure(Reason(ErrorCode.HANDLER_CRASHED, _EXITED.format(line), frames=frames_of(error)))
+        raise

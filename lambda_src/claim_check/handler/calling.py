@@ -7,25 +7,32 @@ match the claim that the application recorded.
 from __future__ import annotations
 
 import inspect
+import math
+import sys
+import warnings
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from contextvars import ContextVar
-from functools import partial, wraps
-from types import AsyncGeneratorType, FunctionType, GeneratorType, MethodType
+from functools import cache, partial, wraps
+from types import AsyncGeneratorType, CoroutineType, FrameType, FunctionType, GeneratorType, MethodType
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar, cast
 
 from claim_check.errors import (
     ClaimMismatch,
+    ConsumeError,
     HandlerFailed,
     InvalidSetting,
+    LostLease,
+    RetryLater,
     UnsupportedVersion,
 )
-from claim_check.handler.commit_checks import recording_refusals
-from claim_check.handler.exception_groups import deciding_error
-from claim_check.handler.forgotten_awaits import watch_for_forgotten_awaits
+from claim_check.handler.commit_checks import current_transaction, recording_refusals, refuse
 from claim_check.handler.futures import is_future, wait_for_futures_in
 from claim_check.handler.message import Message
+from claim_check.handler.transaction import StagedAgain
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim
+from claim_check.payloads.room import StartOver
 from claim_check.runtime import Deadline
 from claim_check.telemetry.own_code import ROUTES
 
@@ -327,6 +334,8 @@ def _check_runs_when_called(function: Callable[..., Any], name: str) -> None:
 
 def _finished(result: object, handler: Callable[..., Any], deadline: Deadline | None, *, in_iterators: bool) -> object:
     """Wait for the coroutine or futures that a handler returned. If their results are awaitable, wait for those too."""
+    if result is None:
+        return None
     if inspect.isawaitable(result):
         from claim_check.handler import event_loops  # asyncio takes 70 ms to import
 
@@ -337,3 +346,63 @@ def _finished(result: object, handler: Callable[..., Any], deadline: Deadline | 
     for awaitable in awaitables:
         _finished(awaitable, handler, deadline, in_iterators=True)  # nobody gets its result
     return result
+
+
+def deciding_error(error: Exception) -> Exception:
+    """Return the member of an exception group that gives the message the most chances, or the first of several such.
+
+    The other members may be consequences of that error. If they aren't, they're raised again once it's gone. A group
+    that is itself a `ConsumeError` says how to treat it, so it's returned unchanged, like any other error.
+    """
+    if isinstance(error, ExceptionGroup) and not isinstance(error, ConsumeError):
+        return max(map(deciding_error, error.exceptions), key=_leniency)
+    return error
+
+
+def _leniency(error: Exception) -> tuple[bool, bool, float, float]:
+    is_failure = not isinstance(error, StartOver | StagedAgain | LostLease)
+    is_refunded = isinstance(error, ConsumeError) and error.refunded
+    delay = error.seconds if isinstance(error, RetryLater) else None
+    return not is_failure, is_refunded, _attempts_allowed(error), delay or 0
+
+
+def _attempts_allowed(error: Exception) -> float:
+    if not isinstance(error, ConsumeError):
+        return math.inf
+    if error.permanent:
+        return 0
+    return error.attempt_limit or math.inf
+
+
+_HOOK: Final = "_warn_unawaited_coroutine"
+_NOT_AWAITED: Final = (
+    "the async function {} was called without await, so it never ran, and nothing was committed. Fix: await it, in a "
+    "function that's async too"
+)
+
+
+@cache
+def watch_for_forgotten_awaits() -> None:
+    """Fail the commit after a statement such as ``save(tx)``, where ``save`` is an async function and so never runs.
+
+    Python reports a coroutine that's dropped unstarted only by calling a function in `warnings`, which this wraps.
+    """
+    warn = getattr(warnings, _HOOK)
+
+    def refuse_and_warn(coroutine: CoroutineType[Any, Any, Any]) -> None:
+        transaction, frame = current_transaction(), coroutine.cr_frame
+        has_transaction = frame and transaction and any(value is transaction for value in frame.f_locals.values())
+        if has_transaction and _discards_result_of_call(sys._getframe(1)):  # noqa: SLF001 - documented
+            with suppress(InvalidSetting):
+                refuse(InvalidSetting(_NOT_AWAITED.format(coroutine.__qualname__)))
+        warn(coroutine)
+
+    setattr(warnings, _HOOK, refuse_and_warn)
+
+
+def _discards_result_of_call(frame: FrameType) -> bool:
+    """Tell such a statement from right code that drops a coroutine, as a task does that's canceled in time."""
+    from opcode import opname  # rarely needed
+
+    names = [opname[code] for code in frame.f_code.co_code[: frame.f_lasti + 1 : 2] if opname[code] != "CACHE"]
+    return names[-1] == "POP_TOP" and names[-2].startswith("CALL")

@@ -1,4 +1,4 @@
-"""Retries a commit after conflicts, throttling, and lost responses, in both DynamoDB and PostgreSQL.
+"""Retries a commit after conflicts, throttling, and lost responses, and tells a lost race from a handler's own error.
 
 Retrying is safe because every commit is conditional on the inbox row: once one request has succeeded, a repeat can't
 apply the writes again. See docs/internals/protocol.md#at-the-commit.
@@ -6,15 +6,19 @@ apply the writes again. See docs/internals/protocol.md#at-the-commit.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Final, TypeVar
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final, TypeVar
 
-from claim_check.errors import CommitFailed, ConsumeError, TransactionLimit, Unavailable
-from claim_check.runtime import Deadline, Runtime
-from claim_check.sharing.blocking_calls import blocking_call
-from claim_check.sharing.excuses import excusing_timeout
+from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, LostLease, TransactionLimit, Unavailable
+from claim_check.payloads.room import StartOver
+from claim_check.runtime import Deadline, Runtime, blocking_call
 from claim_check.spec.backoff import Backoff
-from claim_check.telemetry.spans import span
+from claim_check.telemetry import span
+
+if TYPE_CHECKING:
+    from claim_check.inbox import HandlerTransaction
 
 _COMMIT_BACKOFF: Final = Backoff(base=0.1, cap=1.0)
 
@@ -71,7 +75,7 @@ def commit(
     failures = 0
     while True:
         try:
-            with span("commit"), excusing_timeout(deadline, _unanswered), blocking_call():
+            with span("commit"), deadline.excusing_timeout(_unanswered), blocking_call():
                 return write()
         except Unavailable as error:
             failures += 1
@@ -105,3 +109,82 @@ def report_repeat(
         )
     if failures >= _COUNTED_FROM and not is_usual:
         runtime.telemetry.count(error.code)
+
+
+# --- Races with other writers ---------------------------------------------------------------------------------------
+
+MAX_CALLS: Final = 20
+"""The most times that a handler is called in one attempt if it keeps losing races."""
+
+_TORN_READS: Final = (
+    "the handler raised an error, but the items it read with tx.get() kept changing on every call. Fix: put the "
+    "messages that change these items into one FIFO group. Changing a deployed queue to FIFO replaces it and its DLQ"
+)
+
+
+class LostRace(Exception):
+    """Another writer may have changed the data first. Nothing was committed, and calling the handler again may succeed.
+
+    Attributes:
+        error: The error that fails the attempt if the handler isn't called again.
+        condition: The handler's write condition that failed. If it fails again in the next call of the handler,
+            ``error`` is raised. The value is None when the cause was a change to an item that the handler read with
+            ``tx.get``. Such a change is always a race.
+    """
+
+    def __init__(self, error: ConsumeError, *, condition: object = None) -> None:
+        super().__init__()
+        self.error = error
+        self.condition = condition
+
+
+class ItemChanged(CommitFailed):
+    """An item changed between ``tx.get`` and the commit."""
+
+
+class Outraced(CommitFailed):
+    """Other writers changed the handler's data first. The attempt doesn't count, but this isn't an outage."""
+
+    refunded = True
+
+
+class NoTimeAfterRace(Outraced):
+    """Another writer may have changed the handler's data first, and there's no time to call the handler again."""
+
+
+class RacingTransaction(ABC):
+    """An optimistic transaction, which holds no locks and detects conflicting writers when it commits."""
+
+    @abstractmethod
+    def _error_of_refusal(self, index: int) -> Exception:
+        """Return the error for a rejected write. It's a `LostRace` if calling the handler again may succeed."""
+
+    @abstractmethod
+    def _has_torn_reads(self) -> bool:
+        """Whether the reads may be inconsistent, because another writer committed between them."""
+
+
+def is_interruption(error: BaseException) -> bool:
+    """Whether an error comes from the consumer or the infrastructure, rather than from the data being processed."""
+    is_refunded = isinstance(error, ConsumeError) and error.refunded
+    return is_refunded or isinstance(error, LostLease | DeadlineExceeded | StartOver)
+
+
+def error_of_refusal(transaction: HandlerTransaction, index: int) -> Exception:
+    """Return the error to raise for the rejected write at ``index``."""
+    if isinstance(transaction, RacingTransaction):
+        return transaction._error_of_refusal(index)  # noqa: SLF001 - same module
+    return transaction.refusal(index)
+
+
+@contextmanager
+def errors_of_consistent_reads(transaction: object) -> Iterator[None]:
+    """Convert an error in the block to `LostRace` if inconsistent reads may have caused it."""
+    try:
+        yield
+    except Exception as error:
+        if is_interruption(error) or not isinstance(transaction, RacingTransaction):
+            raise
+        if transaction._has_torn_reads():  # noqa: SLF001 - same module
+            raise LostRace(CommitFailed(_TORN_READS)) from error
+        raise

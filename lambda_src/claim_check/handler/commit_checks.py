@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from typing import Any, Final, NoReturn
 
 from claim_check.errors import AlreadyStaged, CommitFailed, InvalidSetting, Unavailable
-from claim_check.handler.races import LostRace
+from claim_check.handler.commit import LostRace
 
 _REFUSAL: Final = "_first_refusal"
 

@@ -15,6 +15,7 @@ from claim_check.messages.payload_kinds import Claim, Inline, UnverifiedClaim
 from claim_check.payloads import parsing
 from claim_check.payloads.verified_stream import VerifiedStream, open_stream, payload_of, read_rows
 from claim_check.runtime import Deadline
+from claim_check.telemetry.message_log import logger_for
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -132,8 +133,6 @@ class Message:
 
         Pass your own fields as keyword arguments: ``message.logger.info("Booked", orderId=order.id)``.
         """
-        from claim_check.telemetry.handler_logger import logger_for  # shortens the cold start
-
         return logger_for(self._log)
 
     @property
@@ -419,3 +418,21 @@ class Message:
         if self._stream is None:
             raise InvalidSetting("this consumer is set to payload access 'none'. Fix: remove that setting")
         return self._stream
+
+
+class WithheldInline(Inline):
+    """An inline payload's type, size, and checksum without its body, for a handler with ``payload_access="none"``."""
+
+    content_length = 0
+    sha256 = ""
+
+    def __init__(self, payload: Inline) -> None:
+        for name in ("content_type", "content_length", "sha256", "verified"):
+            object.__setattr__(self, name, getattr(payload, name))
+
+    @property
+    def body(self) -> str:
+        raise InvalidSetting("message.payload.body: this consumer's payload access is 'none'. Fix: remove that setting")
+
+    def __repr__(self) -> str:
+        return f"Inline(content_type={self.content_type!r})"

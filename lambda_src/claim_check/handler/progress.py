@@ -1,7 +1,4 @@
-"""Tracks how far a handler's loads (``tx.load``) have got during one handler call.
-
-This module also ends the handler call when a load fails or pauses.
-"""
+"""How far a handler's loads (``tx.load``) have got in one call of the handler, and how they end that call."""
 
 from __future__ import annotations
 
@@ -10,16 +7,14 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, PermanentError, WorkerStopped
-from claim_check.handler.commit_checks import check_commit, outages_of
-from claim_check.handler.duplicate_events import DuplicateEvents, current_duplicates
-from claim_check.handler.races import is_interruption
+from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, WorkerStopped
+from claim_check.handler.commit import is_interruption
 from claim_check.inbox.rows import PAUSED, Position
 from claim_check.spec.stored_formats import is_of_load
 
 if TYPE_CHECKING:
-    from claim_check.runtime import Deadline, Runtime
-    from claim_check.sharing.turns import Turn
+    from claim_check.handler.call_loop import CallLoop
+    from claim_check.runtime import Deadline
     from claim_check.telemetry.message_log import MessageLog
 
 PAUSE_SECONDS: Final = 2.0
@@ -54,16 +49,15 @@ class Paused(ConsumeError):
 
 @dataclass(kw_only=True, slots=True)
 class Progress:
-    """Tracks the resumable loads that a handler runs during one call, and holds the callbacks that commit them.
+    """The state of one call's loads, and the attempt's callbacks that commit them. It's built on first use.
 
     Attributes:
         start: The position that was committed before this call.
-        resume_turns: Waits for the handler's own turn again, after a load whose batches took theirs.
+        calls: The loop that calls the handler, with its turn and runtime.
         verify: Verifies the payload, and re-raises the error of any read that failed.
         content_id: Returns an ID for the payload's content, once it's verified.
         transaction: Opens another transaction in the inbox's database.
         advance: Commits writes together with a position. Returns the index of a rejected write, or None.
-        is_rerun: Whether an operator reopened the event after it was completed.
         is_replacement: Whether ``start`` may have been committed from a file that has since been replaced.
         has_failed_before: Whether the previous call failed. If so, a load starts with small batches, to commit as much
             as it can before failing again.
@@ -73,71 +67,45 @@ class Progress:
         place: A label for the items being processed, such as ``item 7``, for use in error reports.
         failure: The error that ended a load. The call fails even if the handler catches it.
         has_only_staged: Whether the committed items wrote nothing except outbox events with explicit IDs.
-        duplicates: Tracks this attempt's duplicate outbox events. The tracker is copied here from a context variable,
-            because a thread that the handler starts may not see that variable.
     """
 
     start: Position
-    deadline: Deadline
-    turn: Turn
-    resume_turns: Callable[[], None]
-    runtime: Runtime
+    calls: CallLoop
     log: MessageLog
     verify: Callable[[], None]
     content_id: Callable[[], str]
     transaction: Callable[[], AbstractContextManager[Any]]
     advance: Callable[[Any, Position], int | None]
-    is_rerun: bool
+    is_replacement: bool
     has_failed_before: bool
-    is_replacement: bool = False
     committed: Position = field(init=False)
     finish_loads: Callable[[Exception | None], Position] | None = field(default=None, init=False)
     place: str | None = field(default=None, init=False)
     failure: Exception | None = field(default=None, init=False)
     has_only_staged: bool = field(default=False, init=False)
-    duplicates: DuplicateEvents | None = field(default_factory=current_duplicates.get, init=False)
-    _handlers_transaction: object = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         self.committed = self.start
+
+    @property
+    def deadline(self) -> Deadline:
+        return self.calls.turn.deadline
 
     @property
     def has_advanced(self) -> bool:
         """Whether this call has committed any items."""
         return self.committed != self.start
 
-    def call(self, handler: Callable[..., object], message: object, transaction: Any) -> None:
-        """Call a handler, and then run the final checks of any loads that it started.
-
-        If a load fails, this call fails too, even if the handler catches the error. The handler may raise a different
-        error in its place.
-
-        Raises:
-            InvalidSetting: The stored position can't be verified, or the handler returned after loading fewer items
-                than earlier attempts had committed.
-            InvalidPayload: It loaded fewer items, and the payload has been replaced since those attempts.
-        """
-        if self.start.loops and not is_of_load(self.start):
+    def check_start(self) -> None:
+        """Raise if an earlier attempt's position can't be verified."""
+        if not is_of_load(self.start):
             raise InvalidSetting(_BEGUN_AS_LOOP.format(self.start.items))
-        self._handlers_transaction = transaction
-        self.attach(transaction)
-        try:
-            handler(message, transaction)
-        except Exception as error:
-            self._finish(error)
-            if isinstance(error, PermanentError):  # the handler may have mistaken an outage for a bad row
-                outages_of(transaction).check()
-            raise
-        self._finish(None)
-        check_commit(transaction, has_loaded=self.committed.loops > 0 and not self.has_only_staged)
 
-    def attach(self, transaction: Any) -> None:
-        """Make ``transaction`` the one that the handler is currently writing to."""
-        transaction._progress = self  # noqa: SLF001 - private to hide it from handlers
-        if self.duplicates is not None:
-            self.duplicates.transaction = transaction
+    def finish(self, error: Exception | None) -> None:
+        """Raise if a load failed and the handler caught that, or if it loaded less than earlier attempts committed.
 
-    def _finish(self, error: Exception | None) -> None:
+        The handler may raise an ``error`` of its own in place of a load's.
+        """
         reached = Position() if self.finish_loads is None else self.finish_loads(error)
         if self.failure is not None and (error is None or is_interruption(self.failure)):
             raise self.failure
@@ -164,7 +132,6 @@ class Progress:
 
         Return the index of a rejected write, or None on success.
         """
-        check_commit(self._handlers_transaction, has_loaded=True)
         self.verify()
         refused = self.advance(writes, position)
         if refused is None:

@@ -24,9 +24,8 @@ from queue import SimpleQueue
 from types import TracebackType
 from typing import Any, Final, NamedTuple
 
-from claim_check.consume.timeouts import stack_of
-from claim_check.runtime import PerProcess
-from claim_check.sharing.blocking_calls import this_thread
+from claim_check.runtime import PerProcess, this_thread
+from claim_check.telemetry.frames import stack_of
 
 if sys.platform == "win32":
     from asyncio import ProactorEventLoop as _PlatformLoop

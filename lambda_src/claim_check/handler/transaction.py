@@ -1,19 +1,25 @@
-"""The base class of the DynamoDB and PostgreSQL transactions that handlers receive."""
+"""The base class of the transactions that handlers receive, and what loads and the outbox keep track of in them."""
 
 from __future__ import annotations
 
+import inspect
+import threading
+import traceback
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final, Self, TypeVar
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from claim_check.errors import AlreadyStaged, InvalidSetting, PermanentError
-from claim_check.handler.commit_checks import outages_of
-from claim_check.handler.duplicate_events import DuplicateEvents, current_duplicates
+from claim_check.handler.commit_checks import check_commit, outages_of
 from claim_check.handler.frameworks.decorators import check_write
 
 if TYPE_CHECKING:
     from claim_check.handler.loads.loads import Loads
     from claim_check.handler.progress import Progress
+    from claim_check.sharing.turns import Turn
+    from claim_check.telemetry import Telemetry
 
 _Item = TypeVar("_Item")
 
@@ -28,11 +34,68 @@ _OUTER_TRANSACTION: Final = (
 )
 
 
+class HandlerCall:
+    """One call of a consumer's handler, which its transaction and those of its loads' batches share.
+
+    Attributes:
+        is_rerun: Whether an operator reopened the event after it was completed.
+        duplicates: The attempt's `current_duplicates`, which a thread that the handler starts may not see.
+        transaction: The handler's own transaction.
+    """
+
+    def __init__(self, turn: Turn, new_progress: Callable[[], Progress], *, is_resumed: bool, is_rerun: bool) -> None:
+        self.turn = turn
+        self.is_rerun = is_rerun
+        self.duplicates = current_duplicates.get()
+        self.transaction: object = None
+        self._new_progress = new_progress
+        self._is_resumed = is_resumed
+        self._progress: Progress | None = None
+        self._lock = threading.Lock()
+
+    @property
+    def progress(self) -> Progress:
+        """The state of the call's loads. Most handlers have none, and never build it."""
+        with self._lock:
+            self._progress = self._progress or self._new_progress()
+            return self._progress
+
+    @property
+    def place(self) -> str | None:
+        return None if self._progress is None else self._progress.place
+
+    def run(self, handler: Callable[..., object], message: object, transaction: Any) -> None:
+        """Call the handler, and raise if its transaction isn't safe to commit."""
+        if self._is_resumed:
+            self.progress.check_start()
+        self.transaction = transaction
+        self.attach(transaction)
+        try:
+            handler(message, transaction)
+        except Exception as error:
+            if self._progress is not None:
+                self._progress.finish(error)
+            if isinstance(error, PermanentError):  # the handler may have mistaken an outage for a bad row
+                outages_of(transaction).check()
+            raise
+        has_loaded = False
+        if (progress := self._progress) is not None:
+            progress.finish(None)
+            has_loaded = progress.committed.loops > 0 and not progress.has_only_staged
+        check_commit(transaction, has_loaded=has_loaded)
+
+    def attach(self, transaction: BaseTransaction) -> None:
+        """Make ``transaction`` the one that the handler is currently writing to."""
+        transaction._call = self  # noqa: SLF001 - private to hide it from handlers
+        if self.duplicates is not None:
+            self.duplicates.transaction = transaction
+
+
 class BaseTransaction(ABC):
     """The base class of each store's transaction. Its private members are used by ``tx.load``."""
 
-    _progress: Progress | None = None
-    """The load progress of the current handler call, or None outside a consumer."""
+    _call: HandlerCall | None = None
+    """The call that the transaction belongs to, or None if it has no inbox row."""
 
     _loads: Loads | None = None
     """Runs the handler's ``tx.load`` calls. It's None until the first one."""
@@ -54,6 +117,10 @@ class BaseTransaction(ABC):
 
     _is_standalone = False
     """Whether this transaction comes from ``outbox.transaction()``, rather than being passed to a handler."""
+
+    @property
+    def _progress(self) -> Progress | None:
+        return None if self._call is None else self._call.progress
 
     def load(
         self, items: Iterable[_Item], apply: Callable[[list[_Item], Self], object], size: int | None = None
@@ -103,12 +170,12 @@ class BaseTransaction(ABC):
         """
         from claim_check.handler.loads.loads import Loads  # shortens the cold start of other handlers
 
-        if self._progress is None:
+        if self._call is None:
             raise InvalidSetting(_NO_INBOX_ROW)
         if self._batch_items:
             raise InvalidSetting(_NESTED)
         if self._loads is None:
-            self._loads = Loads(self._progress, self)
+            self._loads = Loads(self._call, self)
         check_write(self, self._loads.items, commits_itself=True)
         return self._loads.run(items, apply, size)
 
@@ -118,9 +185,9 @@ class BaseTransaction(ABC):
 
     def _apply_batch(self, batch: Self, apply: Callable[[list[_Item], Self], object], items: list[_Item]) -> None:
         """Call ``apply`` with the transaction ``batch``, and raise if that transaction isn't safe to commit."""
-        progress = self._progress
-        assert progress is not None  # noqa: S101 - `load` has checked it
-        progress.attach(batch)
+        call = self._call
+        assert call is not None  # noqa: S101 - `load` has checked it
+        call.attach(batch)
         batch._batch_items = len(items)
         self._is_suspended = True
         try:
@@ -130,15 +197,15 @@ class BaseTransaction(ABC):
             raise
         finally:
             self._is_suspended = False
-            progress.attach(self)
+            call.attach(self)
             batch.end()
         if batch._has_done_work and batch._batch_items > 1:  # `apply` caught AlreadyStaged, and may have skipped items
             raise AlreadyStaged
         outages_of(batch).check()
         batch._check_flushed()
         self._check_flushed()
-        if progress.failure is not None:  # it was raised in another thread, or `apply` caught it
-            raise progress.failure
+        if call.progress.failure is not None:  # it was raised in another thread, or `apply` caught it
+            raise call.progress.failure
 
     def _check_not_suspended(self) -> None:
         if self._is_suspended and self._progress is not None:
@@ -195,16 +262,16 @@ class BaseTransaction(ABC):
 
 def repeats_completed_work(transaction: object) -> bool:
     """Whether this transaction's handler is repeating committed work, because an operator has rerun its event."""
-    progress = transaction._progress if isinstance(transaction, BaseTransaction) else None  # noqa: SLF001 - same module
-    return progress is not None and progress.is_rerun
+    call = transaction._call if isinstance(transaction, BaseTransaction) else None  # noqa: SLF001 - same module
+    return call is not None and call.is_rerun
 
 
 def duplicates_of(transaction: object) -> DuplicateEvents | None:
     """Return the attempt's `DuplicateEvents` if this is a handler's transaction, and otherwise None."""
     if not isinstance(transaction, BaseTransaction) or transaction._is_standalone:  # noqa: SLF001 - same module
         return None
-    progress = transaction._progress  # noqa: SLF001 - same module
-    return current_duplicates.get() if progress is None else progress.duplicates
+    call = transaction._call  # noqa: SLF001 - same module
+    return current_duplicates.get() if call is None else call.duplicates
 
 
 def note_standalone(transaction: object) -> None:
@@ -234,3 +301,84 @@ def note_done_work(transaction: object) -> None:
     """
     if isinstance(transaction, BaseTransaction):
         transaction._has_done_work = True  # noqa: SLF001 - same module
+
+
+# --- Outbox events that were staged before --------------------------------------------------------------------------
+
+_WARNING: Final = "an event of type {} is already in the outbox, so it is not sent again"
+
+
+class StagedAgain(AlreadyStaged):
+    """An `AlreadyStaged` error raised in a handler's own transaction, before anything in it is committed."""
+
+    event_type: str
+    place: Hashable
+    """The call site that staged the event. See `DuplicateEvents.place_of`."""
+
+
+class DuplicateEvents:
+    """Decides what happens when a handler stages an event that is already in the outbox, during one attempt.
+
+    ``outbox.stage`` raises `AlreadyStaged`, so that the handler can leave out the writes that belong to that event. If
+    the handler doesn't catch the error, it's called again, and ``stage`` then returns without adding the event. If that
+    call makes any other writes, the message is dead-lettered: committing them could apply them twice, and dropping them
+    could lose them. For loads, see `loads.staged_only`.
+
+    Attributes:
+        transaction: The transaction most recently passed to the handler, or to a load's ``apply`` function.
+        has_loaded_nothing: Whether ``tx.load`` has committed batches in this attempt, and none had any writes. If so,
+            the load may still skip duplicate events when the handler is called again.
+    """
+
+    def __init__(self, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]) -> None:
+        self._telemetry = telemetry
+        self._log_fields = log_fields
+        self.transaction: object = None
+        self.has_loaded_nothing = False
+        self._uncaught: set[Hashable] = set()
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        """Set the ``current_duplicates`` context variable to this object while the ``with`` block runs the handler."""
+        token = current_duplicates.set(self)
+        try:
+            yield
+        finally:
+            current_duplicates.reset(token)
+
+    @staticmethod
+    def place_of(event_type: str) -> Hashable:
+        """Identify the code that is staging an event, by the event type and the application's stack frames.
+
+        After an uncaught `AlreadyStaged`, the handler is called again, and duplicates from the same call site are
+        skipped. If duplicates were tracked by event instead, a loop that stages 100 duplicates would need 100 extra
+        handler calls.
+        """
+        frames = traceback.walk_stack(inspect.currentframe())
+        lines = [
+            (frame.f_code, line)
+            for frame, line in frames
+            if not frame.f_globals.get("__name__", "").startswith("claim_check.")
+        ]
+        return (event_type, *lines)
+
+    def is_uncaught(self, event_type: str) -> bool:
+        """Whether the handler has already failed to catch `AlreadyStaged` for this event type at this call site."""
+        return bool(self._uncaught) and self.place_of(event_type) in self._uncaught
+
+    def calls_again(self, duplicate: StagedAgain) -> bool:
+        """Record the call site that staged a duplicate event, and return whether to rerun the handler.
+
+        When the handler runs again, ``outbox.stage`` skips duplicates from the recorded call sites instead of raising
+        `AlreadyStaged`. So running the handler again helps only if the call site is new.
+        """
+        if duplicate.place in self._uncaught:
+            return False
+        self._uncaught.add(duplicate.place)
+        self._telemetry.count(duplicate.code)
+        text = _WARNING.format(duplicate.event_type)
+        self._telemetry.log("warning", text, errorCode=duplicate.code, **self._log_fields)
+        return True
+
+
+current_duplicates: Final[ContextVar[DuplicateEvents | None]] = ContextVar("duplicates of an attempt", default=None)

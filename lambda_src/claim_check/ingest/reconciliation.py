@@ -20,7 +20,7 @@ from claim_check.ingest.notifications import synthetic
 from claim_check.messages.delivery import OutgoingMessage, SendResult, is_fifo
 from claim_check.metrics import Metric
 from claim_check.reconciliation.runs import Checkpoint, MemoryCheckpoint, Reconciliation, Run
-from claim_check.retry import Retry
+from claim_check.runtime import Retry
 from claim_check.spec import object_keys
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 

@@ -25,8 +25,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from claim_check.errors import NoTurn
 from claim_check.payloads.room import Paths, StartOver
-from claim_check.runtime import PerProcess
-from claim_check.sharing.blocking_calls import blocking_call
+from claim_check.runtime import PerProcess, blocking_call
 
 if TYPE_CHECKING:
     from claim_check.sharing.turns import Turn

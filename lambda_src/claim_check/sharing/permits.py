@@ -20,9 +20,8 @@ from typing import TYPE_CHECKING, Final
 from claim_check.errors import NoTurn, PayloadTooLarge
 from claim_check.payloads.download_note import DownloadNote, delete_leftovers
 from claim_check.payloads.room import Amount, Room, StartOver
-from claim_check.runtime import PerProcess
+from claim_check.runtime import PerProcess, blocking_call
 from claim_check.sharing import allocator
-from claim_check.sharing.blocking_calls import blocking_call
 from claim_check.sharing.paths import ReservedPaths
 from claim_check.sharing.turns import Line, TryLock, Turn
 from claim_check.spec.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYTES, MIB

@@ -1,8 +1,8 @@
 """Lets messages take turns after conflicts, so that they stop undoing each other's work.
 
 One message in a process has the *turn* at a time. A message waits for it before calling its handler if it keeps losing
-conflicts, or while the process is congested, which `claim_check.sharing.congestion` decides. After a deadlock, the turn
-includes a lock in the database, which extends it to the consumer's other processes.
+conflicts, or while the process is congested. After a deadlock, the turn includes a lock in the database, which
+extends it to the consumer's other processes.
 
 A message that's alone in its process can't learn of deadlocks from its neighbors. It asks the database whether it's
 stuck in one, and needs the turn after its first.
@@ -17,16 +17,146 @@ from __future__ import annotations
 
 import math
 import threading
+from collections import deque
 from collections.abc import Callable
 from random import SystemRandom
 from time import monotonic, sleep, thread_time
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from claim_check.sharing.congestion import Congestion
-from claim_check.sharing.excuses import seconds_before_start
-
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
+
+
+_RECENT_CALLS: Final = 10
+
+_LOSING_SHARE: Final = 0.75
+"""While a quarter of ten concurrent calls win, they still commit faster than they would in turns."""
+
+_CONGESTION_PER_LOSS: Final = 8
+"""The seconds of congestion for each second of lost work, so that trying concurrency again wastes little time."""
+
+MAX_CONGESTION_SECONDS: Final = 1
+"""Unrelated messages wait too, so this is short. Messages that keep losing take turns without a congestion."""
+
+MAX_CONGESTION_SECONDS_AFTER_DEADLOCK: Final = 30
+"""Trying concurrency again can then stall the process for several seconds."""
+
+_NOTICEABLE_CPU_SECONDS: Final = 0.02
+"""A call that used more than this was computing. Threads can't do that in parallel, so turns cost them nothing."""
+
+_MIN_WINS: Final = 20
+_MAX_WINS: Final = 1000
+"""The range of the number of calls between two deadlocks from which a call's usual duration is estimated."""
+
+MIN_TURN_SECONDS: Final = 5
+
+_TURN_PER_LOSS: Final = 4
+"""A call that loses in its turn may have been overtaken, so later turns last this many times as long as it ran."""
+
+_MEMORY_SECONDS: Final = 300
+"""How long a deadlock, or the need for longer turns, is remembered."""
+
+_TANGLED_CALLS: Final = 3
+"""A call may be part of a deadlock if it has run for less than this many times as long as the call that lost it."""
+
+_SILENCE_BEFORE_LOOK: Final = 0.5
+_SILENCE_BEFORE_LOOK_AFTER_DEADLOCK: Final = 0.1
+"""How long a lone message's statement must have been waiting before the message looks for a deadlock."""
+
+_LONGEST_PAUSE_BETWEEN_LOOKS: Final = 4
+
+
+class Congestion:
+    """One process's recent conflicts. Times are on the monotonic clock, and the caller provides the locking.
+
+    A process is *congested* for a short time after most of its concurrent calls have lost a conflict, or after repeated
+    deadlocks, each of which stalls it for a second. A single conflict never makes it congested.
+
+    Attributes:
+        until: When the congestion ends.
+        losses_in_turn: How many calls in a row have lost although they had the turn.
+    """
+
+    def __init__(self) -> None:
+        self.until = -math.inf
+        self.losses_in_turn = 0
+        self._have_lost = deque[bool](maxlen=_RECENT_CALLS)
+        self._long_turn_seconds = 0.0
+        self._long_turns_until = -math.inf
+        self._deadlocked_at = -math.inf
+        self._deadlock_seconds = 0.0
+        self._wins_since_deadlock = deque[float](maxlen=_MAX_WINS)
+        self._next_look_at = -math.inf
+        self._pause_between_looks = 0.0
+
+    def note_win(self, seconds: float = 0, *, had_turn: bool) -> None:
+        """Record that a call committed after running for ``seconds``."""
+        if had_turn:
+            self.losses_in_turn = 0
+        else:
+            self._have_lost.append(False)
+            self._wins_since_deadlock.append(seconds)
+
+    def note_loss(
+        self, seconds: float, now: float, *, had_turn: bool, is_deadlock: bool, cpu_seconds: float = 0
+    ) -> None:
+        """Record that a call lost a conflict after running for ``seconds``, with ``cpu_seconds`` of computing."""
+        self._have_lost.append(True)
+        period = _CONGESTION_PER_LOSS * seconds
+        have_most_lost = sum(self._have_lost) > _LOSING_SHARE * _RECENT_CALLS
+        calm_seconds = now - max(self._deadlocked_at, self.until)
+        is_repeated_deadlock = is_deadlock and calm_seconds < period and not self._has_outrun_turns(calm_seconds)
+        if is_deadlock:
+            self._deadlocked_at = now
+            self._deadlock_seconds = seconds
+            self._wins_since_deadlock.clear()
+            self._next_look_at = -math.inf
+            self._pause_between_looks = 0
+        if now < self.until or have_most_lost or is_repeated_deadlock:
+            self.until = min(max(self.until, now) + period, now + self._longest_congestion(now, cpu_seconds))
+        if had_turn:
+            self.losses_in_turn += 1
+        if had_turn and _TURN_PER_LOSS * seconds > self.turn_seconds(now):
+            self._long_turn_seconds = _TURN_PER_LOSS * seconds
+            self._long_turns_until = now + self._long_turn_seconds + _MEMORY_SECONDS
+
+    def _longest_congestion(self, now: float, cpu_seconds: float) -> float:
+        if self.has_deadlocks(now):
+            return MAX_CONGESTION_SECONDS_AFTER_DEADLOCK
+        if cpu_seconds <= _NOTICEABLE_CPU_SECONDS:
+            return MAX_CONGESTION_SECONDS
+        earned = max(0, self.until - now) + _CONGESTION_PER_LOSS * cpu_seconds
+        return min(max(MAX_CONGESTION_SECONDS, earned), MAX_CONGESTION_SECONDS_AFTER_DEADLOCK)
+
+    def _has_outrun_turns(self, seconds: float) -> bool:
+        """Whether the calls that committed since the last deadlock would have taken more than ``seconds`` in turns.
+
+        This uses their median, because some of them spent their time waiting for a deadlock to end.
+        """
+        wins = sorted(self._wins_since_deadlock)
+        return len(wins) >= _MIN_WINS and len(wins) * wins[len(wins) // 2] > seconds
+
+    def turn_seconds(self, now: float) -> float:
+        """Return how long a message may keep the turn."""
+        return self._long_turn_seconds if now < self._long_turns_until else MIN_TURN_SECONDS
+
+    def has_deadlocks(self, now: float) -> bool:
+        return now < self._deadlocked_at + _MEMORY_SECONDS
+
+    def takes_look(self, silent_seconds: float, now: float) -> bool:
+        """Whether to look for a deadlock now. Looks become rarer while they find none, because each is a query."""
+        shortest = _SILENCE_BEFORE_LOOK_AFTER_DEADLOCK if self.has_deadlocks(now) else _SILENCE_BEFORE_LOOK
+        if silent_seconds < shortest or now < self._next_look_at:
+            return False
+        self._pause_between_looks = min(max(shortest, 1.5 * self._pause_between_looks), _LONGEST_PAUSE_BETWEEN_LOOKS)
+        self._next_look_at = now + self._pause_between_looks
+        return True
+
+    def may_be_tangled(self, began: float, now: float) -> bool:
+        """Whether a concurrent call may be caught in the current deadlocks, and would lose little by starting again."""
+        is_recent = now - began < _TANGLED_CALLS * self._deadlock_seconds
+        return now < self.until and began < self._deadlocked_at and is_recent
+
 
 _SHARE_IF_REQUIRED: Final = 0.5
 _SHARE_IF_OPTIONAL: Final = 0.1
@@ -88,7 +218,7 @@ class Turn:
         self._has_turn = False
         self._has_deadlocked_alone = False
         self._unlock: Unlock | None = None
-        before_start = seconds_before_start(deadline)
+        before_start = deadline.seconds_before_start
         self._lost_seconds = before_start if line.waited_at > monotonic() - before_start else 0.0
         self._all_seconds = before_start + deadline.remaining()
 

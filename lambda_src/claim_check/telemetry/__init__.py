@@ -1,13 +1,18 @@
-"""The interface for logs and metrics, the fields allowed in a log line, and the rules for aggregating metrics."""
+"""Logs, metrics, and spans, none of which may hold payload data. Start at `Telemetry`, and then read `message_log`."""
 
 from __future__ import annotations
 
+import sys
+from collections.abc import Mapping
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Final, Literal, Protocol
 
 from claim_check.metrics import Metric
 
 if TYPE_CHECKING:
     import logging
+
+    from claim_check.messages.delivery import Delivery
 
 Level = Literal["debug", "info", "warning", "error"]
 
@@ -150,3 +155,45 @@ def allowed(fields: dict[str, str | float | None]) -> dict[str, str | float]:
 def escaped(text: str) -> str:
     """Spell out the characters that JSON leaves as they are, but that control a terminal or reorder a line."""
     return text if text.isascii() else text.translate(_ESCAPES)
+
+
+# --- Spans ----------------------------------------------------------------------------------------------------------
+# The library creates spans if the process has imported OpenTelemetry. It doesn't import that itself, which would slow
+# every cold start, and it has no setting, which could disagree with the Lambda layers that are installed.
+
+
+_OPENTELEMETRY: Final = "opentelemetry.trace"
+
+
+def span(
+    name: str, *, queue: str | None = None, count: int | None = None, received: Delivery | None = None
+) -> AbstractContextManager[None]:
+    """Return a context manager that traces an internal step, or an operation on messages.
+
+    For an internal step, ``name`` is the step's name. For an operation on messages, ``name`` is ``create``, ``send``,
+    or ``process``.
+    """
+    if _OPENTELEMETRY not in sys.modules:
+        return nullcontext()
+
+    from claim_check.telemetry import tracing  # OpenTelemetry is optional
+
+    return tracing.span(name, queue=queue, count=count, received=received)
+
+
+def trace_error(error_type: str) -> None:
+    """Mark the current span as failed."""
+    if _OPENTELEMETRY in sys.modules:
+        from claim_check.telemetry import tracing  # OpenTelemetry is optional
+
+        tracing.fail(error_type)
+
+
+def trace_context() -> Mapping[str, str]:
+    """Return the current span's W3C ``traceparent`` and ``tracestate`` headers, or nothing if there's no span."""
+    if _OPENTELEMETRY not in sys.modules:
+        return {}
+
+    from claim_check.telemetry import tracing  # OpenTelemetry is optional
+
+    return tracing.context()

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 import traceback
 from collections import deque
 from collections.abc import Iterator
 from functools import lru_cache
 from itertools import groupby, islice
 from pathlib import Path
-from types import FrameType
+from types import FrameType, TracebackType
 from typing import Final
 
 from claim_check.telemetry.own_code import LIBRARY, Module, OwnCode, is_generated, module_of
@@ -52,6 +53,17 @@ def frames_of(error: BaseException) -> str:
     if next(errors, None):
         lines.append("[more errors]")
     return "\n".join(lines)[:MAX_LENGTH].encode(errors="replace").decode()
+
+
+def stack_of(thread: int) -> TracebackType | None:
+    """Return where a thread is now, or None if it isn't running."""
+    innermost = sys._current_frames().get(thread)  # noqa: SLF001 - documented, and the only way to see another thread
+    if innermost is None:
+        return None
+    stack = None
+    for frame, line in traceback.walk_stack(innermost):
+        stack = TracebackType(stack, frame, frame.f_lasti, line or frame.f_code.co_firstlineno)
+    return stack
 
 
 def _related_errors(error: BaseException) -> Iterator[tuple[str, BaseException]]:

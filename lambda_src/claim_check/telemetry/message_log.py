@@ -1,18 +1,18 @@
-"""Writes the log lines for one message."""
+"""The log lines about one message: the library's own, and the handler's through `claim_check.Message.logger`."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import LostLease, WorkerStopped
 from claim_check.metrics import Metric
-from claim_check.telemetry.spans import trace_error
+from claim_check.telemetry import allowed, trace_error
 
 if TYPE_CHECKING:
-    from claim_check.consume.outcomes import HeldFailures
     from claim_check.messages.delivery import Delivery
     from claim_check.messages.envelope import Envelope
     from claim_check.telemetry import Level, Telemetry
@@ -38,6 +38,32 @@ class Reason:
         ``place`` names the items of a load that failed, such as ``item 7``.
         """
         return self if place is None else replace(self, text=f"{place}: {self.text}")
+
+
+class HeldFailures:
+    """Holds what's known about one delivery's failures, until its outcome shows whether they're brief.
+
+    See `claim_check.consume.brief_failures`.
+
+    Attributes:
+        codes: The failures' error codes.
+        is_old_work: Whether the work has been waiting for longer than its message shows.
+        waits_after: If the handler has asked to wait, the error code of the attempt before this one.
+    """
+
+    def __init__(self, telemetry: Telemetry) -> None:
+        self.codes: set[str] = set()
+        self.is_old_work = False
+        self.waits_after: str | None = None
+        self._telemetry = telemetry
+
+    def add(self, code: str) -> None:
+        """Count a failure under its error code, and remember it."""
+        self._telemetry.count(code)
+        self.codes.add(code)
+
+    def note_old_work(self) -> None:
+        self.is_old_work = True
 
 
 class MessageLog:
@@ -116,3 +142,32 @@ class MessageLog:
     def _count_failure(self, reason: Reason) -> None:
         if reason.code != WorkerStopped.code and not reason.was_counted:
             self.count_code(reason.code)
+
+
+_OPTIONS: Final = ("exc_info", "stack_info")
+_RESERVED: Final = frozenset({*vars(logging.makeLogRecord({})), "asctime", "level", "message", "service", "timestamp"})
+"""Field names that get a trailing underscore, because `logging` rejects them or the log line already uses them."""
+
+
+class _WithFields(logging.LoggerAdapter[logging.Logger]):
+    def log(self, level: int, msg: object, /, *args: object, **kwargs: Any) -> None:  # type: ignore[override]
+        options = {name: kwargs.pop(name) for name in _OPTIONS if name in kwargs}
+        stacklevel = kwargs.pop("stacklevel", 1) + 1
+        of_message = self.extra or {}
+        given = {**(kwargs.pop("extra", None) or {}), **kwargs}
+        fields = {f"{name}_" if name in _RESERVED or name in of_message else name: given[name] for name in given}
+        self.logger.log(level, msg, *args, extra={**of_message, **fields}, stacklevel=stacklevel, **options)
+
+
+def logger_for(log: MessageLog) -> logging.LoggerAdapter[logging.Logger]:
+    """Return a logger that adds a message's fields. Without Powertools, it logs to ``claim_check.handler``."""
+    logger = log.telemetry.standard_logger() or _plain_logger()
+    return _WithFields(logger, allowed(log.fields))
+
+
+def _plain_logger() -> logging.Logger:
+    logger = logging.getLogger("claim_check.handler")
+    logger.disabled = False  # `dictConfig` and `fileConfig` disable every logger that they don't list
+    if logger.level == logging.NOTSET:
+        logger.setLevel(logging.INFO)
+    return logger

@@ -1,4 +1,4 @@
-"""Implements `claim_check.telemetry.spans` with the OpenTelemetry API and its semantic conventions for messaging."""
+"""Implements `claim_check.telemetry` with the OpenTelemetry API and its semantic conventions for messaging."""
 
 from __future__ import annotations
 

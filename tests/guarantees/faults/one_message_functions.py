@@ -136,7 +136,7 @@ def drain_here(handler, messages, processes, seconds, log):
     WORKLOADS["test"] = Workload("DynamoDB", globals()[handler], lambda number: [number], 1, 0)
     run.SETTINGS["test"] = Setting(processes=processes, one_message=True, timeout_seconds=seconds)
     with (
-        mock.patch("claim_check.handler.repeats.MAX_CALLS", 2),  # twenty calls of a slow handler take 15 seconds
+        mock.patch("claim_check.handler.call_loop.MAX_CALLS", 2),  # twenty calls of a slow handler take 15 seconds
         _recording_shortened_messages(),
     ):
         return run.drain_here("test", "test", messages, limit_seconds=240, url=None)

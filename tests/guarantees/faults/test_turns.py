@@ -9,7 +9,7 @@ import pytest
 
 from claim_check import PermanentError
 from claim_check.inbox import HeldLease
-from claim_check.sharing import congestion
+from claim_check.sharing import turns
 from claim_check.spec.limits import MIB
 from claim_check.testing.clock import ManualClock
 from tests.support.busy_pool import busy_pool
@@ -37,13 +37,13 @@ def no_time_limits(monkeypatch):
         "_CONGESTION_PER_LOSS",
         "_TANGLED_CALLS",
     ):
-        monkeypatch.setattr(congestion, name, 1000 * FOREVER)
+        monkeypatch.setattr(turns, name, 1000 * FOREVER)
 
 
 @pytest.fixture
 def one_loss_is_enough(monkeypatch):
-    monkeypatch.setattr(congestion, "_RECENT_CALLS", 1)
-    monkeypatch.setattr("claim_check.handler.repeats._LOSSES_BEFORE_TURN", 1)
+    monkeypatch.setattr(turns, "_RECENT_CALLS", 1)
+    monkeypatch.setattr("claim_check.handler.call_loop._LOSSES_BEFORE_TURN", 1)
 
 
 @pytest.fixture
@@ -176,7 +176,7 @@ class Hanging:
 @pytest.mark.parametrize("others_are", ["in its process", "in another process"])
 @pytest.mark.usefixtures("one_loss_is_enough")
 def test_a_hung_handler_does_not_block_the_others(database, url, pool, monkeypatch, others_are):
-    monkeypatch.setattr(congestion, "MIN_TURN_SECONDS", 0.3)
+    monkeypatch.setattr(turns, "MIN_TURN_SECONDS", 0.3)
     handler = Hanging(3)
     with running(url, handler) as first, running(url, handler) as second:
         first.send_numbers([0])

@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from claim_check import ConsumeError, InvalidPayload, PermanentError, RetryLater, Table
-from claim_check.consume.failures import reason_of
+from claim_check.consume.reasons import reason_of
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.telemetry.message_log import Reason
 from claim_check.testing import run, run_ingest

@@ -14,7 +14,7 @@ from claim_check import Table
 from claim_check.errors import ErrorCode
 from claim_check.handler import shared_loop
 from claim_check.payloads.download import Download
-from claim_check.sharing.blocking_calls import blocking_call
+from claim_check.runtime import blocking_call
 from claim_check.testing import run
 from demo.waiting import wait_until
 from tests.support.forks import FORKS_WITH_THREADS, in_child

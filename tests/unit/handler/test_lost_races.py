@@ -3,7 +3,7 @@
 import pytest
 
 from claim_check.errors import CommitFailed, ErrorCode
-from claim_check.handler.races import ItemChanged, LostRace
+from claim_check.handler.commit import ItemChanged, LostRace
 from claim_check.metrics import Metric
 from claim_check.spec.backoff import DEFAULT_BACKOFF, receive_count_for
 from tests.support.harness import DOCUMENTS, Fakes, documents

@@ -2,7 +2,7 @@
 
 import pytest
 
-from claim_check.sharing.congestion import MIN_TURN_SECONDS, Congestion
+from claim_check.sharing.turns import MIN_TURN_SECONDS, Congestion
 
 NOW = 1000
 

@@ -6,8 +6,7 @@ import pytest
 
 from claim_check.runtime import Deadline
 from claim_check.sharing import turns
-from claim_check.sharing.congestion import MAX_CONGESTION_SECONDS, MIN_TURN_SECONDS
-from claim_check.sharing.turns import Line, Turn
+from claim_check.sharing.turns import MAX_CONGESTION_SECONDS, MIN_TURN_SECONDS, Line, Turn
 from claim_check.testing.clock import ManualClock
 from tests.support.worker_world import PATIENCE_SECONDS, wait_for
 

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from claim_check.consume.failures import reason_of
+from claim_check.consume.reasons import reason_of
 from claim_check.testing import run, run_ingest
 
 HANDLER = "import {}\n\ndef handle(*_):\n    {}.price()\n"

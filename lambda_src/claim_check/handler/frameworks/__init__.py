@@ -1,1 +1,1 @@
-"""Support for libraries that handlers use, such as ORMs. No other part of the consumer patches another library."""
+"""Rejects the writes that an ORM or a well-known decorator would lose or repeat."""

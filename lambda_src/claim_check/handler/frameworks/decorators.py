@@ -22,7 +22,7 @@ _IDEMPOTENCY: Final = "aws_lambda_powertools.utilities.idempotency.idempotency"
 _RETRY_LIBRARIES: Final = frozenset({"backoff", "stamina", "tenacity"})
 _LIBRARIES: Final = (_IDEMPOTENCY, *_RETRY_LIBRARIES)
 
-_COMMITTERS: Final = ("claim_check.handler.repeats", "claim_check.handler.loads.")
+_COMMITTERS: Final = ("claim_check.handler.call_loop", "claim_check.handler.loads.")
 """The modules whose calls of a handler or of ``apply`` include the commit. A decorator further out is harmless."""
 
 _REMEMBERED_CALLS: Final = 100

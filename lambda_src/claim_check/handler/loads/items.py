@@ -1,19 +1,72 @@
-"""Reads the items of a load in batches."""
+"""Reads the items of a load in batches, and chooses the size of each batch."""
 
 from __future__ import annotations
 
 import copy
+import io
+import math
 import pickle
-from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, is_dataclass
 from functools import partial
 from itertools import islice
 from typing import Any, Final, Protocol, TypeAlias, cast, runtime_checkable
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.loads.digest import encode
-from claim_check.handler.loads.size import BATCH_SECONDS, MAX_ITEMS
+from claim_check.payloads.verified_stream import reads_payload
 from claim_check.spec.limits import MIB
+
+MAX_ITEMS: Final = 5000
+"""The most items in an automatically sized batch."""
+
+BATCH_SECONDS: Final = 1.0
+"""The target duration of an automatically sized batch. It limits how long locks are held, and what a crash repeats."""
+
+_FAST_GROWTH: Final = 10
+_SLOW_GROWTH: Final = 1.25
+"""The growth factor after a split. It's low, so that bad items and frequently repeated keys waste few calls."""
+
+
+class BatchSize:
+    """The size of a load's next batch. By default it starts at one item, and grows as time and capacity allow.
+
+    Attributes:
+        current: The number of items in the next batch.
+        is_automatic: Whether the caller left the size to the library.
+    """
+
+    def __init__(self, size: int | None, *, begins_small: bool) -> None:
+        if size is not None and (type(size) is not int or size < 1):
+            raise InvalidSetting(f"size = {size!r}: must be a whole number of 1 or more. Fix: leave it out")
+        self.is_automatic = size is None
+        self._most = size or MAX_ITEMS
+        self.current = 1 if self.is_automatic or begins_small else self._most
+        self._growth: float = _FAST_GROWTH
+        self._quickest_seconds = math.inf
+
+    def grow(self, items: int, *, seconds: float, capacity: int | None) -> None:
+        """Choose the number of items in the next batch, after a batch was committed.
+
+        Args:
+            items: The number of items in the committed batch.
+            seconds: How long it took to read and apply those items.
+            capacity: An estimate of how many such items fit in one transaction, or None if there is no limit.
+        """
+        limits: list[float] = [self._most, math.ceil(items * self._growth)]
+        if capacity is not None:
+            limits.append(capacity)
+        if self.is_automatic and seconds > 0:
+            self._quickest_seconds = min(self._quickest_seconds, seconds)
+            allowed_seconds = max(BATCH_SECONDS, 2 * self._quickest_seconds)  # `apply` may be slow at any size
+            limits.append(items * allowed_seconds / seconds)
+        self.current = max(1, int(min(limits)))
+
+    def shrink(self, items: int) -> None:
+        """Halve the size after a batch of ``items`` failed to commit."""
+        self.current = max(1, items // 2)
+        self._growth = _SLOW_GROWTH
+
 
 _Row: TypeAlias = tuple[Any, str, int, str]
 """A row from ``message.rows()``: the item, its raw cells, its line number, and how its ambiguous cells were parsed."""
@@ -229,3 +282,29 @@ class ItemSource:
                 self._returned.clear()
                 break
         return b"".join(texts)
+
+
+def are_lines_of_payload(items: Iterable[object]) -> bool:
+    """Whether the items are a stream from ``message.open()`` or ``message.open_text()``."""
+    return reads_payload(items.buffer if isinstance(items, io.TextIOWrapper) else items)
+
+
+def carries_data(item: object) -> bool:
+    """Whether a load's item contains the data itself, rather than an offset or a key that refers to the data.
+
+    Only such items can prove that a replacement file begins like the old one. These qualify:
+
+    - A record, such as a dict, a dataclass, a named tuple, or a pydantic model.
+    - A list of cells, such as ``["a", "1"]``. A list of only integers doesn't qualify, because they may be indexes.
+    - A list or tuple that contains a qualifying item.
+    """
+    if isinstance(item, Mapping) or is_dataclass(item):
+        return True
+    if any(hasattr(type(item), name) for name in ("model_dump", "_fields", "to_csv")):  # pydantic, NamedTuple, pandas
+        return True
+    if not isinstance(item, list | tuple):
+        return False
+    if any(carries_data(member) for member in item if not (isinstance(member, list) and not member)):
+        return True
+    # A plain tuple can be a composite key, and whole numbers can be indexes. An empty list is a blank line.
+    return isinstance(item, list) and (not item or any(not isinstance(cell, int | list | tuple) for cell in item))

@@ -21,15 +21,21 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from claim_check.errors import CommitFailed, DeadlineExceeded, InvalidPayload, InvalidSetting, NoTurn
+from claim_check.handler.call_loop import CallLoop
 from claim_check.handler.calling import synchronous
-from claim_check.handler.commit import SAME_ITEM, EmptyKey, TransactionConflict
-from claim_check.handler.commit_checks import duplicate_with_other_writes
+from claim_check.handler.commit import (
+    SAME_ITEM,
+    EmptyKey,
+    LostRace,
+    TransactionConflict,
+    error_of_refusal,
+    errors_of_consistent_reads,
+    is_interruption,
+)
+from claim_check.handler.commit_checks import check_commit, duplicate_with_other_writes
 from claim_check.handler.frameworks.orms import watching_batch
-from claim_check.handler.loads.calls import Call
-from claim_check.handler.loads.items import Batch, ItemSource
-from claim_check.handler.loads.kept_state import KeptState
-from claim_check.handler.loads.records import are_lines_of_payload, carries_data
-from claim_check.handler.loads.size import BatchSize
+from claim_check.handler.loads.items import Batch, BatchSize, ItemSource, are_lines_of_payload, carries_data
+from claim_check.handler.loads.kept_state import Call, KeptState
 from claim_check.handler.loads.staged_only import (
     NOTHING_WRITTEN,
     StagedOnly,
@@ -40,13 +46,10 @@ from claim_check.handler.loads.staged_only import (
     without_state,
 )
 from claim_check.handler.progress import SKIP_FIX, START_OVER
-from claim_check.handler.races import LostRace, error_of_refusal, errors_of_consistent_reads, is_interruption
-from claim_check.handler.repeats import Repeats
 from claim_check.inbox.rows import Position
 
 if TYPE_CHECKING:
-    from claim_check.handler.progress import Progress
-    from claim_check.handler.transaction import BaseTransaction
+    from claim_check.handler.transaction import BaseTransaction, HandlerCall
 
 _DIGEST_LENGTH: Final = 32
 _SHORT_LENGTH: Final = 16
@@ -142,8 +145,11 @@ class _Digest(NamedTuple):
 class Loads:
     """Runs a handler's ``tx.load`` calls, one after another. Each invocation of the handler has its own instance."""
 
-    def __init__(self, progress: Progress, transaction: BaseTransaction) -> None:
-        self._progress = progress
+    def __init__(self, call: HandlerCall, transaction: BaseTransaction) -> None:
+        self._progress = progress = call.progress
+        self._duplicates = call.duplicates
+        self._turn = call.turn
+        self._runtime = progress.calls.runtime
         self._handlers_transaction = transaction
         self._digest = hashlib.sha256()
         self._resolutions = hashlib.sha256()
@@ -153,7 +159,7 @@ class Loads:
         self._items = 0
         self._items_before = 0
         """The number of items in the loads before the current one."""
-        self._staged_only = _staged_only_at_start(progress)
+        self._staged_only = _staged_only_at_start(call)
         self._slowest_seconds = 0.0
         self._split_pairs = 0
         self._running = threading.Lock()
@@ -189,7 +195,7 @@ class Loads:
         try:
             return self._run(items, apply, size)
         except Exception as error:
-            progress.turn.leave()
+            self._turn.leave()
             progress.failure = error
             is_out_of_time = progress.deadline.remaining() <= 0  # a handler's own statement_timeout fires sooner
             if type(error) is DeadlineExceeded and is_out_of_time and not progress.has_advanced:
@@ -204,11 +210,11 @@ class Loads:
             raise InvalidSetting(f"apply: of type {type(apply).__name__}. Fix: pass a function: tx.load(items, save)")
         batch_size = BatchSize(size, begins_small=progress.has_failed_before)
         self._check_only_read(_BEFORE_LOAD)
-        progress.turn.leave()  # each batch takes its own turn
+        self._turn.leave()  # each batch takes its own turn
         progress.verify()
         self._file = _short_hash(progress.content_id())
-        state = KeptState(apply, (progress.runtime, self._file))  # each test has its own runtime
-        source = ItemSource(items, progress.runtime.monotonic)
+        state = KeptState(apply, (self._runtime, self._file))  # each test has its own runtime
+        source = ItemSource(items, self._runtime.monotonic)
         if source.format:
             self._formats = _short_hash(self._formats + source.format)
         self._loads += 1
@@ -219,7 +225,7 @@ class Loads:
         while self._apply_next(source, apply, batch_size, state):
             pass
         progress.place = None
-        progress.resume_turns()
+        progress.calls.take_turn()  # the handler's own, after the batches have taken theirs
         return self._items - self._items_before
 
     def _skip_committed(
@@ -284,25 +290,25 @@ class Loads:
     def _apply_next(self, source: ItemSource, apply: Callable[..., object], size: BatchSize, state: KeptState) -> bool:
         """Commit the next batch, splitting or retrying it as needed. Return False if there are no more items."""
         progress = self._progress
-        repeats = Repeats(progress.turn, progress.runtime, progress.log.fields)
+        repeats = CallLoop(self._turn, self._runtime, progress.log.fields)
         while True:
             batch = self._take(source, size.current, bounded=size.is_automatic)
             if not batch:
                 return False
             self._take_turn(repeats)
-            began = progress.runtime.monotonic() - batch.seconds
+            began = self._runtime.monotonic() - batch.seconds
             if progress.is_time_to_pause(self._slowest_seconds):
                 progress.pause()
             progress.place = self._place(len(batch), line=batch.first_line)
             try:
                 if self._commit_or_put_back(batch, source, apply, size, state, began=began):
-                    progress.turn.win()
-                    progress.turn.leave()
+                    self._turn.win()
+                    self._turn.leave()
                     return True
             except (LostRace, TransactionConflict) as error:
                 repeats.wait_after(error, began)
 
-    def _take_turn(self, repeats: Repeats) -> None:
+    def _take_turn(self, repeats: CallLoop) -> None:
         try:
             repeats.take_turn()
         except NoTurn:
@@ -357,7 +363,7 @@ class Loads:
                     progress.log.telemetry.log("warning", _KEEPS_SPLITTING, **progress.log.fields)
             return False
         finally:
-            self._slowest_seconds = max(self._slowest_seconds, progress.runtime.monotonic() - began)
+            self._slowest_seconds = max(self._slowest_seconds, self._runtime.monotonic() - began)
         return True
 
     def _try_again(self, source: ItemSource, apply: Callable[..., object], count: int) -> Call:
@@ -384,20 +390,22 @@ class Loads:
 
     def _commit(self, batch: Batch, call: Call, size: BatchSize) -> None:
         progress = self._progress
-        began = progress.runtime.monotonic()
+        began = self._runtime.monotonic()
         with progress.transaction() as transaction:
             with errors_of_consistent_reads(transaction), watching_batch():
                 self._handlers_transaction._apply_batch(transaction, call, batch.items)  # noqa: SLF001 - private to hide it from handlers
             if len(batch) > 1 and (call.is_cut_short or transaction._may_lack_items()):  # noqa: SLF001 - private to hide it from handlers
                 raise _MayLackItems
-            seconds = batch.seconds + progress.runtime.monotonic() - began
+            seconds = batch.seconds + self._runtime.monotonic() - began
             staged_only = state_after(self._staged_only, transaction, first_index=self._items, items=len(batch))
-            refused = progress.commit(transaction.end(), self._position_after(batch, staged_only))
+            writes = transaction.end()
+            check_commit(self._handlers_transaction, has_loaded=True)
+            refused = progress.commit(writes, self._position_after(batch, staged_only))
             if refused is not None:
                 raise error_of_refusal(transaction, refused)
         self._staged_only = staged_only
-        if progress.duplicates is not None:
-            progress.duplicates.has_loaded_nothing = staged_only == NOTHING_WRITTEN
+        if self._duplicates is not None:
+            self._duplicates.has_loaded_nothing = staged_only == NOTHING_WRITTEN
         self._count(batch)
         size.grow(len(batch), seconds=seconds, capacity=transaction._capacity(len(batch)))  # noqa: SLF001 - private to hide it from handlers
 
@@ -427,10 +435,11 @@ class Loads:
         return place if self._loads == 1 else f"load {self._loads}, {place}"
 
 
-def _staged_only_at_start(progress: Progress) -> StagedOnly | None:
-    if not progress.start.loops or (progress.duplicates is not None and progress.duplicates.has_loaded_nothing):
+def _staged_only_at_start(call: HandlerCall) -> StagedOnly | None:
+    start = call.progress.start
+    if not start.loops or (call.duplicates is not None and call.duplicates.has_loaded_nothing):
         return NOTHING_WRITTEN
-    return _Digest.parse(progress.start.digest).staged_only
+    return _Digest.parse(start.digest).staged_only
 
 
 def _short_hash(text: str) -> str:

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import pytest
 
-from claim_check.handler.loads.records import carries_data
+from claim_check.handler.loads.items import carries_data
 from tests.support.drop_world import LOCATIONS, notification
 from tests.support.replacements import BROKEN, CORRECTED, ROWS, Negative, ReplacementWorld, Row, csv_file, save
 
