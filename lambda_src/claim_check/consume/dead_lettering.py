@@ -16,7 +16,6 @@ from claim_check.consume.outcomes import Outcome
 from claim_check.errors import ErrorCode, PublishError, Unavailable
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_fifo, json_attributes, reason_attributes
 from claim_check.messages.json_fields import format_time
-from claim_check.messages.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED
 from claim_check.metrics import Metric
 from claim_check.spec.limits import KIB, SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
 from claim_check.spec.wire_format import (
@@ -27,7 +26,9 @@ from claim_check.spec.wire_format import (
     FIRST_MESSAGE_ID,
     FOREIGN_ATTRIBUTES,
     ORIGINAL_MESSAGE_ID,
+    REDRIVE_RERUN,
     REDRIVE_ROUND,
+    REDRIVE_SKIPPED,
     RESERVED_ATTRIBUTES,
 )
 

@@ -10,10 +10,7 @@ from pathlib import Path
 from claim_check import ClaimCheckError, Event, Producer, Published
 from claim_check.outbox import Outbox, Staged
 
-PRODUCERS = {
-    "direct": Producer.from_environment(),
-    "boto3": Producer.from_environment(os.environ | {"CLAIM_CHECK_DIRECT_CALLS": "false"}),
-}
+PRODUCER = Producer.from_environment()
 OUTBOX = Outbox.from_environment()
 
 
@@ -27,9 +24,9 @@ def send(events):
     way = events[0].message_id.partition("-")[0]
     try:
         if way == "batch":
-            return PRODUCERS["direct"].publish_batch(events)
+            return PRODUCER.publish_batch(events)
         if way != "stage":
-            return [PRODUCERS[way].publish(events[0])]
+            return [PRODUCER.publish(events[0])]
         with OUTBOX.transaction() as tx:
             return [OUTBOX.stage(events[0], tx)]
     except ClaimCheckError as error:
@@ -55,11 +52,11 @@ def task(events):
 def keep_busy():
     """Use the parent's connections, locks and log during the forks. None of these events is accepted."""
     while not STOP.wait(0.02):
-        for way in PRODUCERS:
+        for way in ("entry", "call"):
             send([event_of(f"{way}-inline-refusedBySqs-parent")])
 
 
-for warm_up in ("direct", "boto3", "stage"):
+for warm_up in ("entry", "call", "stage"):
     assert report(send([event_of(f"{warm_up}-s3-accepted-parent")]))
 STOP = threading.Event()
 BUSY = threading.Thread(target=keep_busy, daemon=True)

@@ -29,7 +29,7 @@ pytestmark = pytest.mark.slow
 
 APP = Path(__file__).with_name("forking_app.py")
 CALLS = effort(1600, sample=60)
-WARM_UP = {f"{way}-s3-accepted-parent" for way in ("direct", "boto3", "stage")}
+WARM_UP = {f"{way}-s3-accepted-parent" for way in ("entry", "call", "stage")}
 PATIENCE_SECONDS = effort(1200, sample=300)
 
 
@@ -47,7 +47,7 @@ def planned_calls(*, on_dynamodb):
         fate = f"refusedBy{draw.choice(refusers)}" if refusers and draw.random() < 0.3 else "accepted"
         return f"{way}-{place}-{fate}-{number}"
 
-    ways = ["direct", "boto3", "stage", "batch"] * (CALLS // 4)
+    ways = ["entry", "call", "stage", "batch"] * (CALLS // 4)
     return [
         [name(way, f"{call}.{index}") for index in range(4 if way == "batch" else 1)] for call, way in enumerate(ways)
     ]
@@ -63,14 +63,14 @@ def forward(endpoint, request, body):
 
 
 def refuse_or_forward(endpoint, request):
-    """Direct calls get rejected entries, because a rejected call would hand the next minute to boto3."""
+    """SQS rejects either the whole call or single entries, as the ID says."""
     if request.method == "PUT" and b"refusedByS3" in request.body:
         return 400, {}, b"<Error><Code>KMS.DisabledException</Code></Error>"
     if request.service == "dynamodb" and b"refusedByDynamoDb" in request.body:
         return 400, {}, b'{"__type": "AccessDeniedException"}'
     if request.service != "sqs" or b"refusedBySqs" not in request.body:
         return forward(endpoint, request, request.body)
-    if b"boto3-" in request.body:
+    if b"call-" in request.body:
         return 400, {}, b'{"__type": "com.amazonaws.sqs#KmsDisabled"}'
     call = json.loads(request.body)
     refused = [entry for entry in call["Entries"] if "refusedBySqs" in entry["MessageBody"]]
