@@ -1,7 +1,4 @@
-"""Presents a payload as a binary file that's verified against its claim as it's read.
-
-This module provides the file interface. `claim_check.payloads.download` checks the length and the checksum.
-"""
+"""Presents a payload as a binary file that's verified against its claim as it's read."""
 
 from __future__ import annotations
 
@@ -202,10 +199,7 @@ def _buffer_size(payload: Payload) -> int:
 
 
 class _Cursor(io.RawIOBase):
-    """One reader's position in a payload.
-
-    Seeking only moves the position, so seeking to the end to find the size doesn't download anything.
-    """
+    """One reader's position in a payload. Seeking to the end to find the size doesn't download anything."""
 
     closed: bool = False  # checked for every line, and much faster than the base class's property
 

@@ -1,1 +1,1 @@
-"""Reads CSV and JSON Lines files as validated rows. `Message.rows` imports this package on first use."""
+"""Reads CSV and JSON Lines files as validated rows. Start with `reader`, which `Message.rows` imports on demand."""

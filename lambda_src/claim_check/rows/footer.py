@@ -1,21 +1,45 @@
-"""Handles a file's footer: the lines that follow the data rows."""
+"""Finds the lines that aren't data: a stated footer, notes, and totals, which would count every amount twice."""
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterator
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar
+from dataclasses import dataclass
+from decimal import Decimal
+from itertools import chain
+from typing import Final, NamedTuple, TypeVar
 
 from claim_check.errors import InvalidPayload
 from claim_check.payloads.file_format import FileFormat
 from claim_check.rows.csv_records import Record, follows_empty_row
 from claim_check.rows.header import is_value
+from claim_check.rows.notations import possible_numbers
 
 _Record = TypeVar("_Record")
 
 MAX_GUESSED_FOOTER_ROWS: Final = 10
 _MAX_NOTES: Final = 50
+
+TOTAL: Final = "total"
+"""The only label that is recognized as part of a longer one, such as ``East Total``."""
+
+_CERTAIN_LABELS: Final = frozenset(
+    {"subtotal", "sub-total", "sub total", "grand total", "zwischensumme", "gesamtsumme", "gesamtergebnis"}
+)
+_SUM_LABELS: Final = frozenset({TOTAL, "totals", "sum", "summe", "gesamt", "totaal", "totale"})
+_FOOTER_LABELS: Final = _SUM_LABELS | {"count", "average", "mean", "anzahl", "durchschnitt", "mittelwert"}
+_LABELS_AFTER_TOTAL: Final = (_FOOTER_LABELS - _SUM_LABELS) | {"min", "max", "minimum", "maximum", "median"}
+
+LABELS: Final = frozenset(
+    label + colon for label in _CERTAIN_LABELS | _FOOTER_LABELS | _LABELS_AFTER_TOTAL for colon in ("", ":")
+)
+
+_WITHOUT_CURRENCY: Final = str.maketrans("", "", "$€£¥₹")
+_FLOAT_ERROR: Final = Decimal("1e-6")
+
+_ROWS_FOR_SUM_ALONE: Final = 5
+"""The rows needed above a row with no blanks before a matching sum alone marks it as a total. Fewer match by chance."""
 
 
 def without_footer(
@@ -78,3 +102,191 @@ def without_notes(records: Iterator[Record], header: Record, on_note: Callable[[
         above = record
     for record in held:
         on_note(record)
+
+
+class LabeledRow(NamedTuple):
+    """A row that's labeled like a total, its position among the well-formed rows, and the one above it."""
+
+    position: int
+    record: Record
+    above: Record | None
+
+
+class Totals:
+    """Separates total rows, which go to ``reject``, from rows that only look like totals.
+
+    Those go to ``data``, which the caller empties.
+    """
+
+    def __init__(self, records: Iterator[Record], reject: Callable[[Record], None]) -> None:
+        self.data: list[Record] = []
+        self._sums = _ColumnSums(records)
+        self._reject = reject
+        self._adjacent_rows: list[LabeledRow] = []
+        self._last_total_line = 0
+
+    def add(self, row: LabeledRow) -> None:
+        """Hold a row back until it's known whether it's in the footer, where other rules apply."""
+        held = self._adjacent_rows
+        if held and (held[-1].position + 1 < row.position or len(held) == MAX_GUESSED_FOOTER_ROWS):
+            self._judge_held_rows(in_footer=False)
+        held.append(row)
+
+    def finish(self, count: int, last_unlabeled: Record | None) -> None:
+        """Classify the last of ``count`` rows. That includes ``last_unlabeled``, as a total may have only numbers."""
+        held = self._adjacent_rows
+        if held and held[-1].position + 1 < count:
+            self._judge_held_rows(in_footer=False)
+        if last_unlabeled:
+            is_above_footer = not held or held[0].above is last_unlabeled
+            is_total = is_above_footer and self._is_unlabeled_sum(last_unlabeled)
+            self._decide(last_unlabeled, is_total=is_total)
+        self._judge_held_rows(in_footer=True)
+
+    def _judge_held_rows(self, *, in_footer: bool) -> None:
+        for row in self._adjacent_rows:
+            self._decide(row.record, is_total=self._is_total(row, in_footer=in_footer))
+        self._adjacent_rows.clear()
+
+    def _decide(self, record: Record, *, is_total: bool) -> None:
+        if not is_total:
+            self.data.append(record)
+            return
+        self._last_total_line = record[0]
+        self._sums.exclude(record[0])
+        self._reject(record)
+
+    def _is_total(self, row: LabeledRow, *, in_footer: bool) -> bool:
+        cells = row.record[1]
+        first, *others = filter(None, cells)
+        label = first.lower().removesuffix(":")
+        is_number = [bool(possible_numbers(cell)) for cell in others]
+        if not any(is_number):
+            return self._is_sum_of_amounts(row, label, in_footer=in_footer)
+        follows_total = row.above is not None and row.above[0] == self._last_total_line
+        if label in _CERTAIN_LABELS or (label in _FOOTER_LABELS and in_footer and all(is_number)):
+            return True
+        if label in _LABELS_AFTER_TOTAL:
+            return follows_total and (in_footer or label in _FOOTER_LABELS)
+        if label in _SUM_LABELS:
+            # In the middle of a file, a customer named Total can have the same amount as the one row above it.
+            return self._sums.has_sum(row.record, min_rows=1 if in_footer else 2)
+        return self._is_group_total(row, label, may_be_sum=in_footer or (all(is_number) and "" in cells))
+
+    def _is_sum_of_amounts(self, row: LabeledRow, label: str, *, in_footer: bool) -> bool:
+        """Return whether a row with amounts such as ``$14`` is a total. Its label alone isn't enough."""
+        if label in _CERTAIN_LABELS or label in _SUM_LABELS:
+            is_sum = self._sums.has_sum(row.record, min_rows=1 if in_footer else 2)
+            return is_sum or (in_footer and self._sums.has_unknown_sum(row.record))
+        return self._is_group_total(row, label, may_be_sum=in_footer)
+
+    def _is_group_total(self, row: LabeledRow, label: str, *, may_be_sum: bool) -> bool:
+        """Return whether a row is a group's total, such as ``East Total``, and not a product such as ``Total Care``."""
+        group = label.removesuffix(f" {TOTAL}").removeprefix(f"{TOTAL} ")
+        if group == label:
+            return False
+        if row.above is not None and group in map(str.lower, row.above[1]):
+            return self._sums.has_sum(row.record, min_rows=1) or self._sums.has_unknown_sum(row.record)
+        return may_be_sum and self._sums.has_sum(row.record, min_rows=2)
+
+    def _is_unlabeled_sum(self, record: Record) -> bool:
+        cells = record[1]
+        if "" not in cells or not all(map(possible_numbers, filter(None, cells))):
+            return False
+        sums = self._sums
+        return sums.has_unusual_gap(record) and (sums.has_sum(record, min_rows=2) or sums.has_unknown_sum(record))
+
+
+def is_label(cell: str) -> bool:
+    """Return whether a lowercase cell, such as ``sum`` or ``east total``, suggests that its row is a total."""
+    return cell in LABELS or (TOTAL in cell and TOTAL in cell.removesuffix(":").split())
+
+
+def has_label(cells: Sequence[str]) -> bool:
+    """Return whether `is_label` is true for any of these cells. Most need no call of it."""
+    suspects = cells if TOTAL in "".join(cells) else LABELS.intersection(cells)
+    return any(map(is_label, suspects))
+
+
+def is_total_in_footer(record: Record, above: Iterator[Record]) -> bool:
+    """Return whether a skipped footer row has a total's label in any cell, or holds the sum of a column."""
+    cells = [cell.lower() for cell in record[1]]
+    if has_label(cells):
+        return True
+    min_rows = 2 if "" in cells else _ROWS_FOR_SUM_ALONE
+    return _ColumnSums(chain(above, [record])).has_sum(record, min_rows=min_rows)
+
+
+@dataclass(slots=True)
+class _Sum:
+    value: Decimal = Decimal(0)
+    rounding_error: Decimal = _FLOAT_ERROR
+    rows: int = 0
+
+
+class _ColumnSums:
+    """Sums each column, over the file and since the latest total. It reads only as far as needed."""
+
+    def __init__(self, records: Iterator[Record]) -> None:
+        self._records = records
+        self._unread: Record | None = None
+        self._total_lines: set[int] = set()
+        self._of_file: dict[tuple[int, str], _Sum] = defaultdict(_Sum)
+        self._of_group: dict[tuple[int, str], _Sum] = defaultdict(_Sum)
+        self._columns_with_text: set[int] = set()
+        self._columns_with_gaps: set[int] = set()
+
+    def exclude(self, line: int) -> None:
+        """Leave a total's line out of the sums, and begin a new group below it."""
+        self._total_lines.add(line)
+
+    def has_sum(self, record: Record, *, min_rows: int) -> bool:
+        """Return whether any number in this row equals the sum of its column, allowing for rounding."""
+        for key, number in self._numbers(record):
+            self._read_up_to(record)
+            for total in (self._of_file[key], self._of_group[key]):
+                if number and total.rows >= min_rows and abs(total.value - number) <= total.rounding_error:
+                    return True
+        return False
+
+    def has_unknown_sum(self, record: Record) -> bool:
+        """Return whether this row has a number in a column that mixes numbers with text since the latest total."""
+        self._read_up_to(record)
+        return any(key[0] in self._columns_with_text and self._of_group[key].rows for key, _ in self._numbers(record))
+
+    def has_unusual_gap(self, record: Record) -> bool:
+        """Return whether this row has an empty cell in a column that every earlier row fills."""
+        self._read_up_to(record)
+        return any(not cell and column not in self._columns_with_gaps for column, cell in enumerate(record[1]))
+
+    def _read_up_to(self, record: Record) -> None:
+        while (current := self._unread or next(self._records))[0] < record[0]:
+            self._unread = None
+            if current[0] in self._total_lines:
+                self._of_group.clear()
+                self._columns_with_text.clear()
+            else:
+                self._add(current[1])
+        self._unread = current
+
+    def _add(self, cells: list[str]) -> None:
+        for column, cell in enumerate(cells):
+            possible_values = _possible_amounts(cell)
+            if not possible_values:
+                (self._columns_with_text if cell else self._columns_with_gaps).add(column)
+            for convention, number in possible_values.items():
+                exponent = int(number.as_tuple().exponent)
+                for total in (self._of_file[column, convention], self._of_group[column, convention]):
+                    total.value += number
+                    total.rows += 1
+                    if exponent < 0:
+                        total.rounding_error += Decimal("0.5").scaleb(exponent)
+
+    def _numbers(self, record: Record) -> Iterator[tuple[tuple[int, str], Decimal]]:
+        for column, cell in enumerate(record[1]):
+            for convention, number in _possible_amounts(cell).items():
+                yield (column, convention), number
+
+
+def _possible_amounts(cell: str) -> dict[str, Decimal]:
+    return possible_numbers(cell) or possible_numbers(cell.translate(_WITHOUT_CURRENCY).strip())

@@ -50,12 +50,10 @@ class Reject(_LineAndReason):
 
 
 class InvalidRow(Exception):
-    """A single invalid row, which counts toward ``max_rejects``. The error message is the reason.
+    """An invalid row, which counts toward ``max_rejects``. The message is the reason.
 
-    Attributes:
-        advice: A function that returns a hint for the error message, or an empty string. The hint suggests a
-            `FileFormat` that would avoid the error, for example by skipping the row as a footer. The function can be
-            slow, so it's called only if the whole file fails.
+    ``advice`` suggests how to avoid the error, or returns an empty string. It can be slow, so it's called only if the
+    whole file fails.
     """
 
     def __init__(self, reason: str, advice: Callable[[], str] = str) -> None:
@@ -75,11 +73,9 @@ class Rejects:
         self._first_errors: list[InvalidRow] = []
 
     def in_order(self) -> list[Reject]:
-        """Return the rejects so far, sorted by line number."""
         return sorted(self._rejects)
 
     def lines(self) -> frozenset[int]:
-        """Return the line numbers of the rejects so far."""
         return frozenset(reject.line for reject in self._rejects)
 
     def add(self, line: int, cells: Iterable[str], error: InvalidRow) -> None:

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check.rows.names import column_key
+from claim_check.rows.models import column_key
 from tests.support import costly_inputs
 
 

@@ -1,10 +1,10 @@
-"""Finds the runs in a CSV file."""
+"""Finds the runs in a CSV file, and leads them past the checks for rows that aren't data."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, dropwhile, groupby, islice
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from claim_check.errors import InvalidPayload
 from claim_check.rows.csv_records import Dialect, MultilineCheck, Record, read_records
@@ -176,3 +176,44 @@ def _by_block(records: Iterable[Record], blocks: _Blocks) -> Iterator[list[Recor
         yield batch
         raise
     yield batch
+
+
+class _RecordBelowRun(tuple[int, list[str]]):  # noqa: SLOT001 - a tuple's subclass can't have a slot
+    """A record that carries a run through the steps. They must pass on the object itself, not a copy."""
+
+    run: Run
+
+
+def bypass(
+    stretches: Iterable[Stretch],
+    steps: Callable[[Iterator[Record]], Iterator[Record]],
+    footer_rows: int | None,
+    is_ordinary: Callable[[Run], bool] = lambda _: True,
+) -> Iterator[Stretch]:
+    """Yield the rows that come out of ``steps``, with each ordinary run back in its place.
+
+    A run's last rows still go through the steps, which therefore decide and fail exactly as if they had seen it all:
+
+    - The rows that bypass them are never in the footer, and never directly above a total.
+    - The steps hold rows back. They release the first of the last rows before they read anything below the run, and the
+      bypassed rows return just ahead of it.
+    """
+    held_back_rows = footer_rows or 1  # without a footer, the search for totals holds one row back
+    last_rows = held_back_rows + 1
+
+    def not_bypassed(rows: Stretch) -> Stretch:
+        if not isinstance(rows, Run) or len(rows) <= last_rows or not is_ordinary(rows):
+            return rows
+        first, *others = rows[-last_rows:]
+        carrier = _RecordBelowRun(first)
+        carrier.run = rows[:-last_rows]
+        return [carrier, *others]
+
+    records = steps(chain.from_iterable(map(not_bypassed, stretches)))
+    for kind, group in groupby(records, type):  # this needs no Python call for each row
+        if kind is _RecordBelowRun:
+            for carrier in cast("Iterator[_RecordBelowRun]", group):
+                yield carrier.run
+                yield [carrier]
+        else:
+            yield group
