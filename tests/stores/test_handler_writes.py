@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError
 
 from claim_check import Condition, Table, TransactionLimit
 from claim_check.dynamodb.client import ConditionFailed, get_item, to_dynamodb, transact
-from claim_check.dynamodb.reserved_words import RESERVED_WORDS
+from claim_check.dynamodb.expressions import RESERVED_WORDS
 from claim_check.testing import run
 from tests.support.effort import sampled
 

@@ -15,14 +15,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from claim_check.aws.direct_client import DirectClient
 from claim_check.aws.session import Clients
 from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
 from claim_check.dynamodb.inbox import DynamoDbInbox, inbox_item, inbox_row
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
 from claim_check.inbox import Guard, Inbox, InboxRow, InboxTable, Refused, Taken, WriteRefused, may_take, taken
-from claim_check.inbox.message_copies import COPY_BYTES
+from claim_check.inbox.kept_messages import COPY_BYTES
 from claim_check.inbox.rows import NEVER, Position
 from claim_check.runtime import Deadline
 from claim_check.spec import tables
@@ -101,7 +100,7 @@ def putting(table: str) -> Callable[[Transaction, str], None]:
 
 @pytest.fixture(scope="module")
 def real(clients: Clients) -> Case:
-    client: Any = DirectClient(clients, "dynamodb")  # as in a consumer; a unit test compares it with the client
+    client = clients.dynamodb
     inbox, documents = create_table(clients), f"documents-{uuid.uuid4()}"
     client.create_table(
         TableName=documents,

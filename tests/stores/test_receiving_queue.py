@@ -10,7 +10,6 @@ from typing import Any
 
 import pytest
 
-from claim_check.aws.direct_client import DirectClient
 from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
 from claim_check.errors import ReceiveRefused
@@ -75,8 +74,7 @@ def _fake(suffix: str) -> Case:
 def _real(clients: Clients, suffix: str) -> Case:
     attributes: Any = {"FifoQueue": "true"} if suffix else {}
     url = clients.sqs.create_queue(QueueName=f"contract-{uuid.uuid4()}{suffix}", Attributes=attributes)["QueueUrl"]
-    direct: Any = DirectClient(clients, "sqs", polling=True)  # as in a worker; a unit test compares it with the client
-    return Case(SqsQueue(direct), url, time.time, time.sleep)
+    return Case(SqsQueue(clients.sqs_polling), url, time.time, time.sleep)
 
 
 def test_a_received_message_has_every_field_that_was_sent(case: Case) -> None:

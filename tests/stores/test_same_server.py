@@ -9,8 +9,7 @@ import pytest
 import trustme
 
 from claim_check.sql import connecting as postgres
-from claim_check_ops.local.postgres import EmbeddedPostgres
-from claim_check_ops.local.postgres_programs import programs_folder, server_user
+from claim_check_ops.local.postgres import EmbeddedPostgres, programs_folder, server_user
 from claim_check_ops.operations.inbox.restore.same_inbox import sameness
 from tests.support.postgres_front import tls_front
 

@@ -10,9 +10,8 @@ import pytest
 import trustme
 
 from claim_check.errors import AlreadyStaged, InvalidSetting, Unavailable
-from claim_check.sql import PostgresInbox, PostgresOutbox
+from claim_check.sql import PostgresInbox, PostgresOutbox, connecting
 from claim_check.sql import connecting as postgres
-from claim_check.sql import tls as postgres_tls
 from claim_check.sql.migrations import migrate
 from tests.support.harness import Fakes
 from tests.support.outbox_rows import row_of as outbox_row
@@ -54,8 +53,8 @@ def behind_tls(postgres_server, database, authority):
 def authority_of_rds(authority, tmp_path, monkeypatch):
     """Adds the test's certificate authority to the library's bundled certificates."""
     bundle = tmp_path / "bundle.pem"
-    bundle.write_bytes(postgres_tls.BUNDLE.read_bytes() + authority.cert_pem.bytes())
-    monkeypatch.setattr(postgres_tls, "BUNDLE", bundle)
+    bundle.write_bytes(connecting.BUNDLE.read_bytes() + authority.cert_pem.bytes())
+    monkeypatch.setattr(connecting, "BUNDLE", bundle)
 
 
 # --- Certificates -----------------------------------------------------------------------------------------------------

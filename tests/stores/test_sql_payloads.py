@@ -15,7 +15,7 @@ from tests.support.busy_pool import busy_pool
 from tests.support.documents import archive, damaged, sales_csv
 from tests.support.examples import load
 from tests.support.harness import BUCKET, Fakes
-from tests.support.shared_paths import send_distinct, wait_for_waiters
+from tests.support.shared_paths import count_waiters, send_distinct, wait_for_waiters
 from tests.support.sql_loads import url_with_empty_table
 
 pytestmark = pytest.mark.integration
@@ -142,7 +142,8 @@ def test_a_payload_must_fit_on_disk_only_if_the_handler_reads_it_during_a_sql_tr
 @pytest.mark.parametrize("scarce", ["row", "sessions"])
 @pytest.mark.parametrize("in_load", [False, True])
 def test_a_wait_for_a_path_cannot_deadlock_on_a_row_or_a_session(database, tmp_path, monkeypatch, scarce, in_load):
-    monkeypatch.setattr("claim_check.sharing.paths._STALL_SECONDS", 0.2)
+    monkeypatch.setattr("claim_check.sharing.paths._WAIT_SECONDS", 0.2)
+    count_waiters(monkeypatch)
     path = tmp_path / "input"
     has_path = threading.Event()
     database.execute(b"INSERT INTO sale VALUES ('total', 0)")

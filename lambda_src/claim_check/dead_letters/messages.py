@@ -17,14 +17,15 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.consume.dead_lettering import attribute_choices
 from claim_check.messages.delivery import OutgoingMessage, is_sqs_id, reason_attributes
 from claim_check.messages.json_fields import format_time
-from claim_check.messages.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED, is_rerun, was_completed
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.spec.wire_format import (
     ATTRIBUTE_REDRIVE,
     FIRST_MESSAGE_ID,
     ORIGINAL_MESSAGE_ID,
+    REDRIVE_RERUN,
     REDRIVE_ROUND,
     REDRIVE_RUN,
+    REDRIVE_SKIPPED,
 )
 
 if TYPE_CHECKING:
@@ -100,9 +101,9 @@ def redriven_copy(
         ORIGINAL_MESSAGE_ID: original_message_id(delivery),
         FIRST_MESSAGE_ID: delivery.first_message_id,
     }
-    if rerun or is_rerun(delivery):
+    if rerun or delivery.is_rerun:
         redrive[REDRIVE_RERUN] = True
-    if (rerun and skipped) or (is_rerun(delivery) and not was_completed(delivery)):
+    if (rerun and skipped) or (delivery.is_rerun and not delivery.was_completed):
         redrive[REDRIVE_SKIPPED] = True
     return OutgoingMessage(
         body=delivery.body,

@@ -1,1 +1,1 @@
-"""Partner files: uploads to a bucket that a pipeline loads as events (``load_from``). Start at `notifications`."""
+"""Partner files: uploads to a bucket that a pipeline loads as events (``load_from``). Start at `processor`."""

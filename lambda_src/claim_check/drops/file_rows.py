@@ -18,9 +18,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, replace
+from enum import Enum, auto
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from claim_check.inbox.rows import NEVER, linked_id, replaced_key
+from claim_check.inbox.rows import NEVER, replaced_key
 from claim_check.messages.dropped_files import identity_of
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim
@@ -34,12 +35,7 @@ ReadRows = Callable[[Sequence[str]], Mapping[str, "InboxRow"]]
 
 
 class KnownFile(NamedTuple):
-    """An uploaded file's event and inbox row.
-
-    Attributes:
-        event: The file's event. Its ID is the one that the inbox uses, which may come from an earlier upload.
-        row: The event's inbox row, or None if there is no row.
-    """
+    """An uploaded file's event, with the ID that the inbox uses for it, and its inbox row if it has one."""
 
     event: Envelope
     row: InboxRow | None
@@ -51,36 +47,22 @@ class KnownFile(NamedTuple):
 
     @property
     def has_other_content(self) -> bool:
-        """Whether the inbox row was written for different content than this file has.
-
-        The row's content may have come from another upload, or from ``dlq replace``.
-        """
+        """Whether the row is for different content, from another upload or from ``dlq replace``."""
         return self.row is not None and self.row.event_fingerprint != self.event.fingerprint
 
     @property
     def is_own_upload(self) -> bool:
-        """Whether the event's ID was derived from this upload's S3 version ID (or its ETag, in an unversioned bucket).
-
-        The ID can also come from elsewhere. With ``once_per``, it's derived from the file's name or content, or is
-        taken over from an earlier upload.
-        """
+        """Whether the event has the ID that this upload would get without ``once_per``."""
         return self.event.message_id == identity_of(self.claim, "upload")
 
     @property
     def has_committed(self) -> bool:
-        """Whether the inbox row shows that any data has been loaded.
-
-        The data may have come from another upload with the same name.
-        """
+        """Whether any data has been loaded, perhaps from another upload with the same name."""
         row = self.row
-        return row is not None and (row.position.loops > 0 or (row.state == "COMPLETED" and row.payload_bytes != 0))
+        return row is not None and (row.position.loops > 0 or (row.is_completed and row.payload_bytes != 0))
 
     def replacement_records(self) -> list[str]:
-        """Return the inbox keys to look up to find out whether ``dlq replace`` has replaced this file's content.
-
-        That command leaves a marker row for the content that it replaces. If a row exists under any of these keys, this
-        file's content was replaced.
-        """
+        """Return the keys of the markers that ``dlq replace`` would have left if it had replaced this content."""
         if self.row is None or not self.has_other_content:
             return []
         fingerprints = {self.event.fingerprint, *([PINNED_FINGERPRINT] if self.is_own_upload else [])}
@@ -93,11 +75,7 @@ def with_id(event: Envelope, identity: str) -> Envelope:
 
 
 def as_upload(event: Envelope) -> Envelope:
-    """Return a copy of an uploaded file's event, with the ID that the event would have without ``once_per``.
-
-    The copy's ID is derived from the object's bucket, key, and version ID. In an unversioned bucket, the ETag is used
-    instead of the version ID. The copy's payload is a plain `PinnedClaim`.
-    """
+    """Return a file's event as it would be without ``once_per``: with its upload's ID, and a plain `PinnedClaim`."""
     claim = PinnedClaim(**asdict(event.payload))
     return replace(with_id(event, identity_of(claim, "upload")), payload=claim)
 
@@ -131,27 +109,19 @@ def read_files(consumer: str, events: Sequence[Envelope], read: ReadRows) -> lis
 
 
 def _following_link(event: Envelope, row: InboxRow | None) -> Envelope:
-    identity = None if row is None else linked_id(row)
+    identity = None if row is None else row.linked_id
     return event if identity is None else with_id(event, identity)
 
 
 def look_up(inbox: Inbox, consumer: str, event: Envelope) -> KnownFile:
-    """Look up an event's inbox row for a consumer, and return the event together with the row.
-
-    The row may be a link, which only points to the row of an earlier upload of the same file. In that case, the result
-    holds the earlier upload's row, and a copy of ``event`` whose ID is changed to the earlier upload's ID.
-    """
+    """Look up an event's row. If that is a link, return the earlier upload's row, and the event under its ID."""
     row = inbox.look(row_key(consumer, event))
     linked = _following_link(event, row)
     return KnownFile(linked, row if linked is event else inbox.look(row_key(consumer, linked)))
 
 
 def needs_adoption(file: KnownFile) -> bool:
-    """Return whether a file's inbox row predates the ``once_per`` setting, so that `adopt` must update it.
-
-    ``once_per`` needs a row that never expires, and whose fingerprint identifies the file's content. An older row lacks
-    one or both.
-    """
+    """Whether a file's row predates ``once_per``: it expires, or its fingerprint doesn't identify the content."""
     row = file.row
     return row is not None and (
         row.ttl != NEVER or (row.event_fingerprint == PINNED_FINGERPRINT and file.is_own_upload)
@@ -161,21 +131,10 @@ def needs_adoption(file: KnownFile) -> bool:
 def adopt(
     inbox: Inbox, consumer: str, earlier: KnownFile, *, event: Envelope, replacing: InboxRow | None = None
 ) -> None:
-    """Reuse the ID and inbox row of an earlier upload for ``event``. This is safe to repeat.
+    """Reuse the ID and inbox row of an ``earlier`` upload for ``event``. This is safe to repeat.
 
-    The earlier row is changed so that it never expires. If ``event`` has a different inbox key, a link is stored under
-    that key. A link is a row that only points to the earlier row.
-
-    Args:
-        inbox: The consumer's inbox.
-        consumer: The consumer's name.
-        earlier: The earlier upload and its row. The row must not be leased.
-        event: The event of the new upload.
-        replacing: The row that is already stored under the key of ``event``, if any. It must not be leased. If a link
-            is stored, the link overwrites this row.
-
-    Raises:
-        LostLease: One of the rows changed concurrently.
+    ``replacing`` is the row that's already stored under the key of ``event``, if any. Neither row may be leased. Raise
+    `LostLease` if one of them changes concurrently.
     """
     row = cast("InboxRow", earlier.row)
     fingerprint = row.event_fingerprint
@@ -184,3 +143,54 @@ def adopt(
     if row.key != row_key(consumer, event):  # link first: after a crash, `needs_adoption` is then still true
         inbox.link(row_key(consumer, event), row, message_id=earlier.event.message_id, replacing=replacing)
     inbox.keep_forever(row, fingerprint=fingerprint)
+
+
+class History(Enum):
+    """What the inbox knows about a file's earlier uploads, from the row under its ``once_per`` ID."""
+
+    SETTLED = auto()
+    """The row never expires, and either has committed something or was adopted."""
+
+    UNKNOWN = auto()
+    """There is no row, but an earlier upload may have one."""
+
+    NOTHING_COMMITTED = auto()
+    """All attempts have failed, perhaps because the earlier uploads could not be listed."""
+
+    SAME_ID = auto()
+    """The row predates ``once_per``. In an unversioned bucket, an upload has the same ID as its content."""
+
+    HALF_ADOPTED = auto()
+    """There is a link to an earlier event, but that event's row has not been updated for ``once_per``."""
+
+    @property
+    def needs_search(self) -> bool:
+        """Whether to search the file's earlier uploads for an event whose ID and inbox row should be reused."""
+        return self in {History.UNKNOWN, History.NOTHING_COMMITTED, History.HALF_ADOPTED}
+
+
+def history_of(file: KnownFile, notified: Envelope) -> History:
+    """Classify ``file``, which is the result of looking up the ``notified`` event and following any link."""
+    is_linked = file.event.message_id != notified.message_id
+    if needs_adoption(file):
+        return History.HALF_ADOPTED if is_linked else History.SAME_ID
+    if is_linked:
+        return History.SETTLED
+    if file.row is None:
+        return History.UNKNOWN
+    return History.SETTLED if file.row.is_completed or file.has_committed else History.NOTHING_COMMITTED
+
+
+def event_to_adopt(history: History, file: KnownFile, found: KnownFile | None) -> KnownFile | None:
+    """Return the earlier event to adopt, if any. ``found`` is the search's result, if `History.needs_search`."""
+    match history:
+        case History.SETTLED:
+            return None
+        case History.UNKNOWN:
+            return found
+        case History.NOTHING_COMMITTED:
+            return found if found is not None and found.has_committed else None
+        case History.SAME_ID:
+            return file
+        case History.HALF_ADOPTED:  # only the linked event's own upload shows which content its row has
+            return found if found is not None and found.event.message_id == file.event.message_id else file

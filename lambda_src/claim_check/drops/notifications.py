@@ -81,10 +81,7 @@ def read_file(body: str, locations: Sequence[DropLocation]) -> Envelope:
 
 
 def claim_of_stored(bucket: str, key: str, stored: StoredObject) -> PinnedClaim:
-    """Return the same claim for a stored object that its S3 notification would produce.
-
-    S3 listings give an unversioned object the version ID ``null``, which is treated as no version.
-    """
+    """Return the claim that an object's notification would give. Listings spell no version as ``null``."""
     version_id = None if stored.version_id == "null" else stored.version_id
     return claim_of(bucket=bucket, key=key, version_id=version_id, etag=stored.etag or "", size=stored.content_length)
 

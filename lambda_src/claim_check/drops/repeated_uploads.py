@@ -13,18 +13,26 @@ Otherwise it only logs a warning, because the older version may have been loaded
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from enum import Enum, auto
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from claim_check.consume.failures import retried_after_backoff, seconds_until
 from claim_check.consume.outcomes import Outcome, Reading
-from claim_check.drops.adoption import event_to_adopt, history_of
-from claim_check.drops.earlier_uploads import DropBucket, EarlierUploads
-from claim_check.drops.file_rows import KnownFile, adopt, as_upload, look_up, needs_adoption
+from claim_check.drops.file_rows import (
+    KnownFile,
+    adopt,
+    as_upload,
+    event_to_adopt,
+    history_of,
+    look_up,
+    needs_adoption,
+    with_id,
+)
 from claim_check.drops.notifications import claim_of_stored
 from claim_check.errors import (
     AccessDenied,
@@ -37,11 +45,12 @@ from claim_check.errors import (
     UnsupportedVersion,
 )
 from claim_check.handler.progress import START_FILE_OVER
-from claim_check.inbox.rows import is_abandoned_load, unknown_state_of
-from claim_check.messages.dropped_files import event_of, location_of
+from claim_check.messages.dropped_files import event_of, identity_of, location_of
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check.messages.envelope_codec import encode
 from claim_check.metrics import Metric
+from claim_check.payloads.objects import ObjectReader, StoredObject
+from claim_check.runtime import PerProcess
 from claim_check.spec.stored_formats import is_of_load
 from claim_check.telemetry.message_log import MessageLog, Reason
 
@@ -88,38 +97,23 @@ _DUPLICATE: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 
 def why_not_replaced(row: InboxRow) -> str | None:
-    """Return the reason that a file's inbox row can't be reused for a new upload with different content.
-
-    Return None if the row can be reused. The caller must still check that the new upload is the S3 object's current
-    version.
-    """
-    if row.state == "COMPLETED":
+    """Return why a file's row can't be reused for other content, or None. That content must also be current."""
+    if row.is_completed:
         return COMPLETED
     return _NOT_VERIFIABLE if row.position.loops and not is_of_load(row.position) else None
 
 
 def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
-    """Return whether an uploaded file's message can skip the lookup in S3 and go straight to the gate.
-
-    It can in three cases:
-
-    - The same content is already loaded, so the message is a duplicate.
-    - An operator sent the message with ``inbox rerun``, and the file's content hasn't changed.
-    - A newer release of this library wrote the file's inbox row.
-    """
+    """Whether S3 needn't be asked: the content is loaded or being rerun, or a newer release wrote the row."""
     row = file.row
-    if row is None or unknown_state_of(row):
+    if row is None or row.version_error:
         return row is not None
-    is_settled = row.state == "COMPLETED" and not needs_adoption(file)
+    is_settled = row.is_completed and not needs_adoption(file)
     return not file.has_other_content and (is_settled or delivery.is_rerun)
 
 
 def _has_begun(file: KnownFile) -> bool:
-    """Return whether the consumer has already started to load an uploaded file.
-
-    That's the case if the file's inbox row shows committed data. It's also the case if the row was created for this
-    same content, because an earlier attempt must have created it.
-    """
+    """Whether a file's row shows committed data, or an earlier attempt on this same content."""
     return file.has_committed or (file.row is not None and not file.has_other_content)
 
 
@@ -140,11 +134,7 @@ class _Standing(Enum):
 
 
 class _StillDenied(PermanentError):
-    """Dead-letters a message when S3 still denies access after all retries.
-
-    This error has the same error code as `AccessDenied`, but is permanent. The uploaded file's inbox row is left
-    unchanged.
-    """
+    """Dead-letters a message when S3 still denies access after all retries, without changing the file's row."""
 
     code = ErrorCode.ACCESS_DENIED
 
@@ -158,11 +148,7 @@ class _Busy(Exception):
 
 
 class RepeatedUploads:
-    """Checks whether an uploaded file duplicates, replaces, or conflicts with an earlier upload.
-
-    The check runs before the file's S3 notification reaches the gate. It also updates the file's inbox row if the new
-    upload takes over from an earlier upload.
-    """
+    """Checks, before the gate, whether an upload duplicates, replaces, or conflicts with an earlier one."""
 
     def __init__(
         self,
@@ -182,12 +168,7 @@ class RepeatedUploads:
         self._earlier = EarlierUploads(settings.consumer, inbox, reader, objects, runtime)
 
     def judge(self, reading: Reading[Envelope], event: Envelope) -> Reading[Envelope] | Outcome:
-        """Decide whether to process, reject, acknowledge, or postpone the SQS message that announces an uploaded file.
-
-        Return a `Reading` (the parsed message) if the message should be processed or rejected. The `Reading` has the
-        event ID that the inbox uses for the file. Return an `Outcome` if the message should be acknowledged or
-        postponed.
-        """
+        """Return an `Outcome` to acknowledge or postpone a message, or else the `Reading` to process or reject."""
         delivery = reading.delivery
         log = MessageLog(self._runtime.telemetry, delivery, event, reading.held)
         try:
@@ -238,27 +219,15 @@ class RepeatedUploads:
     def _continue(
         self, reading: Reading[Envelope], file: KnownFile, row: InboxRow, *, is_current: bool
     ) -> Reading[Envelope] | Outcome:
-        """Decide whether an upload can be processed with the file's existing inbox row.
-
-        Return ``reading``, the parsed message, with a `Conflict` error in these cases:
-
-        - The row is for different content, which is fully loaded, or is partly loaded by ``tx.resumable``.
-        - The row is for different content, and this upload has since been deleted from S3.
-        - An operator deleted the message of a partly committed load, and this message isn't a redrive.
-        - An operator ran ``dlq replace`` on this upload, and the new payload hasn't finished loading.
-
-        If the new payload from ``dlq replace`` has finished loading, acknowledge the message as a duplicate.
-
-        In all other cases, make sure that the row describes this upload's content, and return ``reading`` unchanged.
-        """
+        """Point a file's existing row at this upload's content, unless the upload is a conflict or a duplicate."""
         problem = None
         if any(self._inbox.look(key) for key in file.replacement_records()):
-            if row.state == "COMPLETED":
+            if row.is_completed:
                 return _DUPLICATE
             problem = _REPLACED
         elif file.has_other_content:
             problem = why_not_replaced(row) or (None if is_current else NOT_CURRENT)
-        if problem is None and is_abandoned_load(row) and not reading.delivery.redriven:
+        if problem is None and row.is_abandoned_load and not reading.delivery.redriven:
             problem = ABANDONED
         if problem is not None:
             return replace(reading, error=Conflict(problem))
@@ -270,11 +239,7 @@ class RepeatedUploads:
         return reading
 
     def _after_adoption(self, file: KnownFile, notified: Envelope) -> KnownFile:
-        """Find an inbox row for this file that predates the ``once_per`` setting, and link the file to that row.
-
-        ``once_per`` changes how rows are keyed, so without the link the file would lose its event ID and load progress.
-        Return the file with the linked row, or ``file`` unchanged if there is no row to link.
-        """
+        """Link a file to its row from before ``once_per``, if it has one, so that it keeps its ID and progress."""
         history = history_of(file, notified)
         found = None
         if history.needs_search:
@@ -282,7 +247,7 @@ class RepeatedUploads:
         earlier = event_to_adopt(history, file, found)
         if earlier is None or earlier.row is None:
             return file
-        if error := unknown_state_of(earlier.row):
+        if error := earlier.row.version_error:
             raise error
         self._wait_until(max(earlier.row.lease_until, file.row.lease_until if file.row else 0))
         adopt(self._inbox, self._consumer, earlier, event=file.event, replacing=file.row)
@@ -291,19 +256,13 @@ class RepeatedUploads:
     def _denied(
         self, reading: Reading[Envelope], file: KnownFile, error: AccessDenied, log: MessageLog
     ) -> Reading[Envelope] | Outcome:
-        """Retry or dead-letter an S3 notification, because access was denied while checking for earlier uploads.
+        """Retry and then dead-letter a message whose check was denied. The file may be loaded, so no handler may run.
 
-        The handler must not run, because the uploaded file may already be loaded. The message is retried until its
-        attempts run out, and is then dead-lettered.
-
-        The attempts are normally counted in the file's inbox row. In two cases that row must stay unchanged, so the SQS
-        receive count is used instead:
-
-        - The row belongs to an upload with different content.
-        - The row tracks a partial load, and an operator has deleted that load's message.
+        Attempts are counted in the file's row. If that belongs to other content or to an abandoned load, it must stay
+        unchanged, so the receive count is used instead.
         """
         row = file.row
-        if row is None or not (file.has_other_content or is_abandoned_load(row)):
+        if row is None or not (file.has_other_content or row.is_abandoned_load):
             return replace(reading, failure=error)
         delivery = reading.delivery
         has_time = self._runtime.now() < delivery.sent_at + self._retry_for_seconds
@@ -313,10 +272,7 @@ class RepeatedUploads:
         return retried_after_backoff(delivery.receive_count, self._runtime.random())
 
     def _standing_of(self, file: KnownFile) -> tuple[_Standing, StoredObject | None]:
-        """Return whether an upload is current, overwritten, or deleted, along with the S3 object now at the same key.
-
-        The object is None if it doesn't exist, or if there was no need to check S3.
-        """
+        """Return an upload's standing, and the object that is now at its key, if one was found."""
         claim = file.claim
         is_empty = claim.content_length == 0
         if not (is_empty or self._is_by_name(file)):
@@ -350,3 +306,76 @@ class RepeatedUploads:
     def _wait_until(self, moment: float) -> None:
         if moment > self._runtime.now():
             raise _Busy(moment)
+
+
+MAX_VERSIONS: Final = 100
+"""How many of an object's newest versions are checked for an inbox row."""
+
+_OPEN_ROWS_SECONDS: Final = 60
+"""How long a process caches the list of unfinished rows. The relevant rows predate its deployment, so this is safe."""
+
+
+class DropBucket(ObjectReader, Protocol):
+    """An `ObjectReader` for one tenant that can also list an object's versions."""
+
+    def versions(self, *, bucket: str, key: str, most: int) -> Sequence[StoredObject]:
+        """Return up to ``most`` of an object's newest versions. Raises the same errors as `head`."""
+
+
+class EarlierUploads:
+    """Searches for the events of a file's uploads from before ``once_per``. See `claim_check.drops.file_rows`.
+
+    The search covers the object's other versions, and unfinished loads, whose content may have been overwritten since.
+    """
+
+    def __init__(
+        self, consumer: str, inbox: Inbox, reader: InboxReader, objects: Callable[[str], DropBucket], runtime: Runtime
+    ) -> None:
+        self._consumer = consumer
+        self._inbox = inbox
+        self._reader = reader
+        self._objects = objects
+        self._runtime = runtime
+        self._lock = PerProcess(threading.Lock)
+        self._unfinished: list[InboxRow] = []
+        self._read_at: float | None = None
+
+    def find(self, file: KnownFile, *, by_name: bool) -> KnownFile | None:
+        """Return an earlier upload of ``file`` that has a row. Unless ``by_name``, it must have the same ETag.
+
+        Uploads that have committed data are preferred, and then the most recent.
+        """
+        found = [(earlier, earlier.row) for earlier in self._candidates(file, by_name=by_name) if earlier.row]
+        if file.claim.content_length:  # an empty placeholder that was loaded doesn't count as an event for this content
+            found = [(earlier, row) for earlier, row in found if not (row.is_completed and row.payload_bytes == 0)]
+        return max(found, key=lambda pair: (pair[0].has_committed, pair[1].first_seen_at))[0] if found else None
+
+    def _candidates(self, file: KnownFile, *, by_name: bool) -> Iterator[KnownFile]:
+        claim = file.claim
+        uploads = [claim]
+        if claim.version_id is not None:
+            objects = self._objects(file.event.tenant_id)
+            versions = objects.versions(bucket=claim.bucket, key=claim.key, most=MAX_VERSIONS)
+            uploads += [claim_of_stored(claim.bucket, claim.key, version) for version in versions]
+        by_id = {identity_of(upload, "upload"): upload for upload in uploads if by_name or upload.etag == claim.etag}
+        if by_name:
+            by_id |= {identity_of(upload, "content"): upload for upload in uploads}
+            for identity in self._unfinished_ids(file):
+                by_id.setdefault(identity, claim)
+        by_id.pop(file.event.message_id, None)
+        for identity, upload in by_id.items():
+            yield look_up(self._inbox, self._consumer, replace(with_id(file.event, identity), payload=upload))
+
+    def _unfinished_ids(self, file: KnownFile) -> list[str]:
+        with self._lock.get():
+            now = self._runtime.monotonic()
+            if self._read_at is None or now - self._read_at > _OPEN_ROWS_SECONDS:
+                rows = self._reader.open_rows(self._consumer)
+                self._unfinished = [row for row in rows if row.is_of_file]
+                self._read_at = now
+        place = (file.event.tenant_id, file.claim.bucket, file.claim.key)
+        return [
+            str(row.message_id)
+            for row in self._unfinished
+            if (row.tenant_id, row.payload_bucket, row.payload_key) == place
+        ]

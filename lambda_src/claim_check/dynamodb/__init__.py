@@ -1,1 +1,1 @@
-"""Collects and validates a handler's DynamoDB writes. `claim_check.aws` sends them."""
+"""DynamoDB: a handler's transaction, and the inbox. Start with `transaction.Transaction`, or with `inbox`."""

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import re
+import threading
+import time
 import uuid
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from decimal import Context, Decimal
 from functools import partial
@@ -13,8 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
 
 from claim_check.aws.failures import code_of, credentials_fix, kind_of, status_of
-from claim_check.dynamodb.item_queues import ItemQueues
-from claim_check.dynamodb.items import MAX_DIGITS
+from claim_check.dynamodb.items import MAX_DIGITS, SAFE_INTEGER
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ClaimCheckError, CommitFailed, ReadRefused, Unavailable
 from claim_check.runtime import PerProcess
@@ -27,7 +29,6 @@ if TYPE_CHECKING:
 BATCH_KEYS: Final = 100
 """The maximum number of keys in one ``BatchGetItem`` request."""
 
-_item_queues: Final = PerProcess(ItemQueues)
 
 _CONDITION: Final = "ConditionalCheckFailed"
 _TEMPORARY: Final = frozenset(
@@ -70,8 +71,6 @@ _NOT_ALLOWED: Final = ENVIRONMENT_FIXES | {
 }
 _GRANTED_AS: Final = {"Put": "put", "Update": "update", "Delete": "delete", "ConditionCheck": "check"}
 
-_SAFE_INTEGER: Final = 10**MAX_DIGITS
-"""Integers below this fit within DynamoDB's precision."""
 
 _MAX_IN_OPERANDS: Final = 100
 
@@ -83,10 +82,7 @@ _MAX_ROUNDS: Final = 8
 class ConditionFailed:
     """The result of a write whose condition failed. Nothing was written.
 
-    Attributes:
-        index: The zero-based index of the write whose condition failed.
-        item: The existing item, if there is one. In a transaction, the item is available only if the first write
-            failed.
+    ``index`` is the write's position. ``item`` is the existing item, which a transaction gets only for its first write.
     """
 
     index: int = 0
@@ -123,7 +119,7 @@ def _serialized(value: object) -> object:  # noqa: PLR0911 - a case for each typ
 
 
 def _number_text(value: float | Decimal) -> str:
-    if type(value) is int and abs(value) < _SAFE_INTEGER:
+    if type(value) is int and abs(value) < SAFE_INTEGER:
         return str(value)
     number = Decimal(plain(value))
     digits = number.as_tuple().digits
@@ -161,11 +157,7 @@ def _deserialized(value: Any) -> object:  # noqa: PLR0911 - a case for each type
 
 
 def _whole(answer: Any) -> Any:
-    """Return the response unless it's truncated. botocore parses invalid JSON as an empty response.
-
-    Raises:
-        Unavailable: The response is truncated. A write may still have taken effect.
-    """
+    """Raise `Unavailable` if a response is truncated. botocore parses invalid JSON as an empty response."""
     length = answer.get("ResponseMetadata", {}).get("HTTPHeaders", {}).get("content-length", "0")
     if answer.keys() <= {"ResponseMetadata"} and int(length) > len("{}"):
         raise Unavailable("DynamoDB: the response was cut off")
@@ -289,6 +281,44 @@ def _read(call: Callable[[], Any], table: str) -> Any:
 # --- Writes ---------------------------------------------------------------------------------------------------------
 
 
+_MAX_WAIT_SECONDS: Final = 0.5
+"""The longest wait. It's within the time that a Lambda invocation allows its messages after their deadline."""
+
+
+class ItemQueues:
+    """Keeps a process from sending two transactions for one item at once, because DynamoDB would cancel one of them.
+
+    A canceled transaction is billed, and its retry has to back off. Waiting only saves that work, so it has a time
+    limit.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._last: dict[Hashable, threading.Event] = {}
+
+    @contextmanager
+    def after_earlier(self, items: Collection[Hashable]) -> Iterator[None]:
+        """Run the block after the earlier blocks for any of these items have ended."""
+        ended = threading.Event()
+        with self._lock:
+            earlier = {self._last[item] for item in items if item in self._last}
+            self._last.update(dict.fromkeys(items, ended))
+        try:
+            give_up_at = time.monotonic() + _MAX_WAIT_SECONDS
+            for other in earlier:
+                other.wait(give_up_at - time.monotonic())
+            yield
+        finally:
+            with self._lock:
+                for item in items:
+                    if self._last.get(item) is ended:
+                        del self._last[item]
+            ended.set()
+
+
+_item_queues: Final = PerProcess(ItemQueues)
+
+
 def write(
     client: DynamoDBClient,
     change: TableWrite,
@@ -328,12 +358,9 @@ def update(
     values: Mapping[str, Any],
     refused: type[ClaimCheckError] = Unavailable,
 ) -> dict[str, Any] | None:
-    """Update an item and return its new attributes, or None if the condition fails.
+    """Update an item as `write` does, and return its new attributes, or None if the condition fails.
 
     In the expressions, the placeholder ``#x`` refers to the attribute named ``x``.
-
-    Raises:
-        ClaimCheckError: See `write`.
     """
     change = TableWrite(
         action="Update",
@@ -345,9 +372,7 @@ def update(
         values=values,
     )
     answer = write(client, change, returned="ALL_NEW", refused=refused)
-    if isinstance(answer, ConditionFailed):
-        return None
-    return answer
+    return None if isinstance(answer, ConditionFailed) else answer
 
 
 def transact(
@@ -378,10 +403,7 @@ def transact(
 
 
 def _key_mismatch(error: ClientError | BotoCoreError, writes: Sequence[TableWrite]) -> str:
-    """Return a hint for an error message if a write's key doesn't match its table's primary key, or else ''.
-
-    The hint names each such table, and the primary key that the table would need for the write to succeed.
-    """
+    """Return a hint that names the primary key that each table would need, or '' if that isn't the problem."""
     if not isinstance(error, ClientError):
         return ""
     response: Any = error.response
@@ -424,10 +446,7 @@ def _rejected_write(error: ClientError | BotoCoreError, writes: Sequence[TableWr
 
 
 def _not_allowed(error: ClientError, writes: Sequence[TableWrite]) -> str:
-    """Return an error message that lists the permissions that the writes need.
-
-    DynamoDB's own message is left out, because it can quote item keys.
-    """
+    """List the permissions that the writes need. DynamoDB's own message is left out, because it can quote keys."""
     needed = dict.fromkeys(f"{_GRANTED_AS[change.action]} on {change.table}" for change in writes)
     return (
         f"DynamoDB rejected the write: {code_of(error)}, HTTP {status_of(error)}. Fix: "
@@ -480,14 +499,7 @@ def _refusal(
     *,
     detail: str = "",
 ) -> ConditionFailed:
-    """Return which condition failed, given the botocore ``error`` from a DynamoDB write.
-
-    If several conditions failed, return the first. If the write failed for any other reason, raise an exception.
-
-    Raises:
-        Unavailable: See `write`.
-        ClaimCheckError: See `write`.
-    """
+    """Return the first condition that failed. If the write failed for another reason, raise as `write` describes."""
     if isinstance(error, ParamValidationError):
         raise (invalid or refused)(f"the SDK rejected the request: {code_of(error)}") from None
     if not isinstance(error, ClientError):
@@ -526,9 +538,7 @@ def _denied(error: ClientError | BotoCoreError, table: str) -> str:
 
 
 def _item_of(answer: Mapping[str, Any]) -> dict[str, Any] | None:
-    if not answer.get("Item"):
-        return None
-    return from_dynamodb(answer["Item"])
+    return from_dynamodb(answer["Item"]) if answer.get("Item") else None
 
 
 def _is_temporary(code: str, error: ClientError | BotoCoreError) -> bool:

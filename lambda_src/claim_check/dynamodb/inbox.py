@@ -78,7 +78,7 @@ def inbox_item(row: InboxRow) -> dict[str, Any]:
     item = tables.to_item(row)
     if not row.redriven:
         del item["redriven"]
-    if row.state != "COMPLETED":
+    if not row.is_completed:
         item[OPEN_SHARD] = tables.inbox_open_shard(consumer=row.consumer, key=row.key)
         item[OPEN_SINCE] = tables.open_since(row.state, row.updated_at)
     return with_compressed_message(item)
@@ -163,10 +163,7 @@ class DynamoDbInbox:
         return WriteRefused(failed.index - 1)
 
     def _guarded_put(self, row: InboxRow, guard: Guard | None) -> TableWrite:
-        """Build a put that succeeds only if the stored row matches ``guard``.
-
-        If ``guard`` is None, the put succeeds only if the row doesn't exist.
-        """
+        """Build a put that requires the stored row to match ``guard``, or, without one, not to exist."""
         item = inbox_item(row)
         put = partial(TableWrite, action="Put", table=self._table, key={PARTITION_KEY: row.key}, item=item)
         if guard is None:

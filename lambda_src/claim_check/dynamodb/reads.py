@@ -1,20 +1,14 @@
 """Tracks the items that ``tx.get`` has read, and builds the conditions that verify them at commit time.
 
-The commit must detect whether another writer has changed an item since the handler read it. A DynamoDB condition can
-only test the attributes that it names, so it can't detect every added attribute. This module makes up for that in two
-ways:
+A DynamoDB condition can only test the attributes that it names, so it can't detect every attribute that another writer
+has added. This module makes up for that in two ways:
 
-- It records each missing attribute that the handler looks up. The commit checks that those attributes are still
-  missing.
-- It turns a put into an update, so that attributes added by another writer are preserved.
+- It records each missing attribute that the handler looks up. The commit checks that it's still missing.
+- It turns a put into an update, which preserves added attributes. So a handler with ``get`` and ``put`` access is also
+  given ``UpdateItem``. That's safe, because it could already make the same changes by reading and putting.
 
-A put that becomes an update needs the ``UpdateItem`` permission. So a handler with ``get`` and ``put`` access is also
-given ``UpdateItem``. This is safe, because the handler could already make the same changes by reading an item and
-putting it back.
-
-The usual alternative is optimistic locking with a version number in each item. This module doesn't use that, because it
-would add an attribute to the user's items, and would miss any writer that doesn't increment the number. Comparing the
-attributes works with every table and every writer.
+A version number in each item would add an attribute to the user's items, and would miss any writer that doesn't
+increment it. Comparing the attributes works with every table and every writer.
 """
 
 from __future__ import annotations
@@ -101,12 +95,7 @@ def _tracking(attributes: Mapping[str, Any], absent: set[str]) -> _Item:
 
 
 class Read:
-    """An item as ``tx.get`` read it.
-
-    Attributes:
-        size: How many bytes this read adds to the transaction. The commit includes the item's values, in a condition
-            that checks that the item is unchanged.
-    """
+    """An item as ``tx.get`` read it. Its values are part of the commit's condition, which adds ``size`` bytes."""
 
     def __init__(self, table: str, key: Mapping[str, Any], item: Mapping[str, Any] | None) -> None:
         self._table = table
@@ -123,14 +112,7 @@ class Read:
         return _tracking(items.checked_item(self._item), self._looked_up)
 
     def copy_of(self, written: Mapping[str, Any] | None) -> dict[str, Any] | None:
-        """Return a copy of ``written``, for a handler that reads an item again after writing it.
-
-        ``written`` is the item that the handler put. If the handler deleted the item, ``written`` and the result are
-        None.
-
-        The copy tracks lookups of missing attributes. For example, if ``item.get("note")`` finds nothing, the commit
-        checks that no other writer has added ``note`` in the meantime.
-        """
+        """Return a tracking copy of the item that the handler has put since the read, or None if it deleted it."""
         return None if written is None else _tracking(items.as_stored(written), self._looked_up)
 
     def check(self, written: Collection[str] = ()) -> TableWrite:
@@ -156,19 +138,13 @@ class Read:
         )
 
     def guarded(self, write: TableWrite) -> TableWrite:
-        """Return a copy of ``write`` that succeeds only if the item hasn't changed since ``tx.get`` read it.
-
-        A put of an existing item is turned into an update, to preserve any attributes that another writer has added.
-        """
+        """Return a copy of ``write`` that succeeds only if the item hasn't changed since ``tx.get`` read it."""
         if write.item is not None and self._item is not None:
             write = self._as_update(write, before=self._item, after=write.item)
         return _with_check(write, self.check(_written_by(write)))
 
     def check_that_fails(self, write: TableWrite) -> TableWrite:
-        """Build a DynamoDB condition check that tests whether a rejected ``write`` would be rejected again.
-
-        The check passes if the item still has the values that ``tx.get`` read, and the handler's condition on ``write``
-        fails again.
+        """Build a check that passes if the item is unchanged, and the condition of a rejected ``write`` fails again.
 
         Comparing the values isn't enough, because another writer may have changed the item and then changed it back.
         """
@@ -176,10 +152,7 @@ class Read:
         return _with_check(negation, self.check(_written_by(write)))
 
     def _as_update(self, put: TableWrite, *, before: Mapping[str, Any], after: Mapping[str, Any]) -> TableWrite:
-        """Convert a put to an update.
-
-        The update also sets attributes that seem unchanged, because a comparison in Python can't tell True from 1.
-        """
+        """Convert a put to an update. It also sets attributes that seem unchanged, because in Python True equals 1."""
         assigned = [name for name in after if name not in self._key]
         removed = [name for name in before if name not in after]
         names = {f"#put{index}": name for index, name in enumerate([*assigned, *removed])}

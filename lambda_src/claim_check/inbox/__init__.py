@@ -56,21 +56,13 @@ Some rejected messages must not change an event's row. For example, an undecodab
 conflicting message reuses the key of a different event. `Inbox.start_dead_lettering_unclaimed` tracks such a message in
 a separate row, keyed by the SQS message ID.
 
-Read on in this order:
-
-1. `gate.may_take` is the condition of the first write.
-2. `Inbox.gate` and `Inbox.complete`, in `transitions`, make the two writes. `store.Guard` is the condition of the
-   second.
-3. `claim_check.dynamodb.inbox` expresses both conditions for DynamoDB, and `claim_check.sql.inbox` for PostgreSQL.
-4. `claim_check.consume.processor` calls the gate, and `claim_check.consume.attempt` calls the handler and commits.
-
-`rows` describes the row's fields. You can skip `kept_messages`, `message_copies`, and `rejections` at first: they store
-what operators need for repairs. For what a crash leaves behind at each step, see
+Start with `gate.may_take`, the condition of the first write, and `store.Guard`, that of the second. `Inbox` makes the
+writes, and `InboxRow` says what a row means. For what a crash leaves behind at each step, see
 docs/internals/protocol.md#failure-windows.
 """
 
 from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge, may_take, taken
-from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, kept_message, message_of
+from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, message_of
 from claim_check.inbox.rows import (
     ERASED,
     PAUSED,
@@ -121,7 +113,6 @@ __all__ = [
     "can_be_rerun",
     "is_paused",
     "judge",
-    "kept_message",
     "last_reason",
     "may_take",
     "message_of",

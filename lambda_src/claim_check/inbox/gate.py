@@ -71,11 +71,7 @@ def may_take(  # noqa: PLR0911 - one return for each case of the protocol
 
 
 def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
-    """Return the row as it's stored once the lease is taken.
-
-    The attempt count goes up by one. The history and load position come from ``before``, the previously stored row.
-    Once a row is marked as redriven, it stays marked, whichever delivery takes it later.
-    """
+    """Return the row as it's stored once the lease is taken. Its history and load position come from ``before``."""
     if before is None:
         return Taken(dataclasses.replace(wanted, attempts=1), interrupted=False)
     row = dataclasses.replace(
@@ -92,10 +88,7 @@ def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
 
 
 def judge(row: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> Verdict:
-    """Return a `Verdict` that says why a delivery didn't get the lease.
-
-    ``row`` is the stored inbox row, and ``wanted`` is the row that the delivery tried to write.
-    """
+    """Return why a delivery didn't get the lease on the stored ``row``."""
     if row.event_fingerprint != wanted.fingerprint:
         return Verdict.CONFLICT
     if row.state == "COMPLETED":

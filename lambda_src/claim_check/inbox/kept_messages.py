@@ -1,4 +1,4 @@
-"""The SQS message that an inbox row keeps for operators. `KeptMessage` reads it, in either of its two forms.
+"""The two forms in which an inbox row keeps its SQS message for operators.
 
 When the handler succeeds, the row keeps a *shortened* message, so that the event can be rerun. It leaves out the values
 that the row already has, so that the row for an S3 payload fits in one DynamoDB write unit.
@@ -15,22 +15,21 @@ from __future__ import annotations
 import binascii
 import json
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeGuard
 
 from claim_check.errors import ConsumeError
-from claim_check.handler.attributes import KEPT_FIELDS, attributes_of, kept_fields
+from claim_check.inbox.message_attributes import KEPT_FIELDS, attributes_of, kept_fields
 from claim_check.messages.delivery import Delivery, MessageAttribute
 from claim_check.messages.envelope_codec import decode, from_document, to_document
 from claim_check.messages.json_fields import dump
 from claim_check.messages.payload_kinds import Inline
-from claim_check.messages.replacement import REPLACEMENT, replacement_note
 from claim_check.spec.limits import KIB
+from claim_check.spec.wire_format import REPLACEMENT
 
 if TYPE_CHECKING:
-    from claim_check.inbox.rows import InboxRow
     from claim_check.messages.envelope import Envelope
 
 KEPT_MESSAGE_BYTES: Final = 2 * KIB
@@ -48,7 +47,6 @@ TOO_LARGE: Final = _MARK
 """Stored instead of a copy that exceeds `COPY_BYTES`."""
 
 _FIELDS: Final = ("sqs_message_id", "body", "queue", "sent_at", "group_id", "trace_header", "sequence_number")
-
 _RENEWED: Final = frozenset({"v", "publishedAt", "payloadRef", "inline"})
 
 
@@ -65,26 +63,44 @@ class MessageCopy:
     decoded: dict[str, Any] | None
 
 
-@dataclass(frozen=True, slots=True)
-class KeptMessage:
-    """What a row holds of its message. Each property decodes it when it's read."""
+class KeptMessage(NamedTuple):
+    """What a row holds of its message. Each property decodes it when it's read.
 
-    _row: InboxRow
+    Attributes:
+        stored: The row's ``message`` field.
+        header: The envelope's fields that the row has itself.
+        claim: The claim's fields that the row has itself.
+        why_missing: Returns why the row would hold no message.
+    """
+
+    stored: str | None
+    header: dict[str, Any]
+    claim: dict[str, Any]
+    why_missing: Callable[[], str]
 
     @property
     def is_missing(self) -> bool:
         """Whether the row holds nothing, not even a note that the message was too large."""
-        return self._row.message is None
+        return self.stored is None
 
     @property
     def is_too_large(self) -> bool:
         """Whether the row only notes that a copy would have exceeded `COPY_BYTES`."""
-        return self._row.message == TOO_LARGE
+        return self.stored == TOO_LARGE
 
     @property
     def is_readable(self) -> bool:
         """Whether the row holds the message, in a form that this version can read."""
         return self.copy is not None or bool(self.rebuilt_body)
+
+    @property
+    def why_unreadable(self) -> str:
+        """Why the message isn't readable, for an operator."""
+        if self.is_too_large:
+            return f"its message is larger than {COPY_BYTES // KIB} KiB even when compressed"
+        if self.is_missing:
+            return self.why_missing()
+        return "this version cannot read its message; use the version of the consumer"
 
     @property
     def body(self) -> str:
@@ -95,11 +111,10 @@ class KeptMessage:
     @property
     def copy(self) -> MessageCopy | None:
         """The copy of the whole message, or None if there's none that this version can read."""
-        stored = self._row.message or ""
-        if not is_copy(stored):
+        if not is_copy(self.stored):
             return None
         try:
-            document = json.loads(zlib.decompress(binascii.a2b_base64(stored.removeprefix(_MARK))))
+            document = json.loads(zlib.decompress(binascii.a2b_base64(self.stored.removeprefix(_MARK))))
             attributes = {
                 name: MessageAttribute(data_type=data_type, value=binascii.a2b_base64(value) if is_binary else value)
                 for name, (data_type, value, is_binary) in document["attributes"].items()
@@ -112,44 +127,44 @@ class KeptMessage:
     @property
     def rebuilt_body(self) -> str:
         """The body of the shortened message, or an empty string if there's none that this version can read."""
-        stored = self._row.message or ""
-        fields, reference = _known(self._row)
         try:
-            document = fields | json.loads(stored)
+            document = self.header | json.loads(self.stored or "")
             if "payloadRef" in document:
-                document["payloadRef"] = reference | document["payloadRef"]
+                document["payloadRef"] = self.claim | document["payloadRef"]
             attributes = {name: document[name] for name in KEPT_FIELDS if name in document}
-            if stored.endswith(_NO_ATTRIBUTES):
+            if self.stored and self.stored.endswith(_NO_ATTRIBUTES):
                 attributes = kept_fields({})
             note = {REPLACEMENT: document[REPLACEMENT]} if REPLACEMENT in document else {}
             return dump(to_document(from_document(document, binary=True)) | attributes | note)
         except (ConsumeError, TypeError, ValueError):
             return ""
 
-    @property
-    def why_unreadable(self) -> str:  # noqa: PLR0911 - one return for each reason
-        """Why the message isn't readable, for an operator. It's inferred, so it may list several possible causes."""
-        row = self._row
-        limit = f"{KEPT_MESSAGE_BYTES // KIB} KiB"
-        if self.is_too_large:
-            return f"its message is larger than {COPY_BYTES // KIB} KiB even when compressed"
-        if not self.is_missing:
-            return "this version cannot read its message; use the version of the consumer"
-        if row.is_dead_letter:
-            return "its consumer had keep_messages=False, or a version before 0.7"
-        if row.fingerprint.startswith("unverified-"):
-            return "its payload was not verified"
-        if row.payload_key is None and (row.payload_bytes or 0) > KEPT_MESSAGE_BYTES:
-            return f"its message has more than {limit}"
-        if row.was_skipped and row.is_completed:
-            return "it was skipped, and no consumer has kept its message since"
-        return f"its consumer had keep_messages=False or version 0.1, or its message has more than {limit}"
+    def renewed(self, duplicate: Envelope, row: KeptMessage) -> str | None:
+        """Encode this message for another ``row``, with the claim and publish time of a duplicate.
+
+        All other fields keep the values that the handler first saw. The inbox ignores most of them when it recognizes a
+        duplicate, so any sender could otherwise change them.
+
+        Return None if the duplicate is older or has another content type, if the result would be too large, or if this
+        message isn't an envelope.
+        """
+        copy = self.copy
+        try:
+            document = json.loads(self.body)
+            kept = decode(copy.delivery.body) if copy else from_document(document, binary=True)
+            is_older = kept.published_at and duplicate.published_at and duplicate.published_at < kept.published_at
+            if is_older or kept.payload.content_type != duplicate.payload.content_type:
+                return None
+            payload = kept.payload if isinstance(kept.payload, Inline) else duplicate.payload
+            new = to_document(replace(kept, payload=payload, published_at=duplicate.published_at or kept.published_at))
+            new |= {name: value for name, value in document.items() if name not in _RENEWED}
+            message = encode_copy(None, replace(copy.delivery, body=dump(new))) if copy else _shortened(new, row)
+        except (ConsumeError, ValueError, RecursionError):
+            return None
+        return None if message == TOO_LARGE else message
 
 
-# --- The shortened message ------------------------------------------------------------------------------------------
-
-
-def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
+def shorten(envelope: Envelope, row: KeptMessage, delivery: Delivery | None = None) -> str | None:
     """Shorten a message for its row. Return None if it exceeds `KEPT_MESSAGE_BYTES`, or its payload is unverified.
 
     The attributes from ``delivery`` are included only if they fit. A rerun needs them only if the handler reads them.
@@ -158,7 +173,7 @@ def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = 
     if not payload.verified or (isinstance(payload, Inline) and payload.content_length > KEPT_MESSAGE_BYTES):
         return None
     document = to_document(envelope)
-    if delivery is not None and (note := replacement_note(delivery)):
+    if delivery is not None and (note := delivery.replacement_note):
         document[REPLACEMENT] = note
     attributes = None if delivery is None else attributes_of(delivery, envelope)
     if attributes is not None:
@@ -168,40 +183,17 @@ def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = 
     return _shortened(document, row)
 
 
-def _shortened(document: Mapping[str, Any], row: InboxRow) -> str | None:
-    fields, reference = _known(row)
-    rest = _without(document, fields)
+def _shortened(document: Mapping[str, Any], row: KeptMessage) -> str | None:
+    rest = _without(document, row.header)
     if "payloadRef" in rest:
-        rest["payloadRef"] = _without(rest["payloadRef"], reference)
+        rest["payloadRef"] = _without(rest["payloadRef"], row.claim)
     attributes: dict[str, Any] = {name: rest[name] for name in KEPT_FIELDS if name in rest}
     message = dump(_without(rest, attributes)) + _NO_ATTRIBUTES if attributes == kept_fields({}) else dump(rest)
     return message if len(message.encode()) <= KEPT_MESSAGE_BYTES else None
 
 
-def _known(row: InboxRow) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the message fields that can be rebuilt from an inbox row, as two dicts: envelope and claim."""
-    envelope = {
-        "messageId": row.message_id,
-        "idempotencyKey": row.message_id,
-        "eventType": row.event_type,
-        "tenantId": row.tenant_id,
-        "correlationId": row.correlation_id,
-    }
-    claim = {
-        "bucket": row.payload_bucket,
-        "key": row.payload_key,
-        "versionId": row.payload_version,
-        "contentLength": row.payload_bytes,
-        "sha256": row.fingerprint.partition(":")[0],
-    }
-    return envelope, claim
-
-
 def _without(document: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in document.items() if value != known.get(name)}
-
-
-# --- The copy -------------------------------------------------------------------------------------------------------
 
 
 def encode_copy(envelope: Envelope | None, delivery: Delivery) -> str:
@@ -214,7 +206,7 @@ def encode_copy(envelope: Envelope | None, delivery: Delivery) -> str:
     return TOO_LARGE if len(compressed) > COPY_BYTES else _MARK + _base64(compressed)
 
 
-def is_copy(stored: str | None) -> bool:
+def is_copy(stored: str | None) -> TypeGuard[str]:
     """Whether a row's ``message`` field holds a copy, or the note that one was too large."""
     return stored is not None and stored.startswith(_MARK)
 
@@ -236,54 +228,16 @@ def _base64(content: bytes) -> str:
     return binascii.b2a_base64(content, newline=False).decode()
 
 
-# --- Renewal by a duplicate -----------------------------------------------------------------------------------------
-
-
-def with_claim_of(row: InboxRow, envelope: Envelope) -> InboxRow:
-    """Return the row with its payload location set to that of ``envelope``."""
-    claim = envelope.payload
-    if isinstance(claim, Inline):
-        return replace(row, payload_bucket=None, payload_key=None, payload_version=None)
-    return replace(row, payload_bucket=claim.bucket, payload_key=claim.key, payload_version=claim.version_id)
-
-
-def renewed(row: InboxRow, duplicate: Envelope) -> InboxRow:
-    """Return a completed row with the claim and publish time of a duplicate, whose payload expires later.
-
-    All other fields keep the values that the handler first saw. The inbox ignores most of them when it recognizes a
-    duplicate, so any sender could otherwise change them.
-
-    The row is returned unchanged if the duplicate is older or has another content type, if the updated message would be
-    too large, or if the kept message isn't an envelope.
-    """
-    copy = row.kept_message.copy
-    body = row.kept_message.body
-    try:
-        document = json.loads(body)
-        kept = decode(body) if copy else from_document(document, binary=True)
-        is_older = kept.published_at and duplicate.published_at and duplicate.published_at < kept.published_at
-        if is_older or kept.payload.content_type != duplicate.payload.content_type:
-            return row
-        changed = with_claim_of(row, duplicate)
-        payload = kept.payload if isinstance(kept.payload, Inline) else duplicate.payload
-        newest = to_document(replace(kept, payload=payload, published_at=duplicate.published_at or kept.published_at))
-        newest |= {name: value for name, value in document.items() if name not in _RENEWED}
-        message = encode_copy(None, replace(copy.delivery, body=dump(newest))) if copy else _shortened(newest, changed)
-    except (ConsumeError, ValueError, RecursionError):
-        return row
-    return row if message in {None, TOO_LARGE} else replace(changed, message=message)
-
-
-def message_of(row: InboxRow) -> str:
+def message_of(row: Any) -> Any:
     """See `KeptMessage.rebuilt_body`."""
     return row.kept_message.rebuilt_body
 
 
-def has_message(row: InboxRow) -> bool:
+def has_message(row: Any) -> Any:
     """See `KeptMessage.is_readable`."""
     return row.kept_message.is_readable
 
 
-def why_not_kept(row: InboxRow) -> str:
+def why_not_kept(row: Any) -> Any:
     """See `KeptMessage.why_unreadable`."""
     return row.kept_message.why_unreadable

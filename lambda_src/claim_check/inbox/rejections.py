@@ -14,8 +14,8 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import InvalidEnvelope
-from claim_check.inbox.message_copies import encode_copy
-from claim_check.inbox.rows import SKIPPED, WITHDRAWN, InboxRow, is_withdrawn, storable_text, unknown_state_of
+from claim_check.inbox.kept_messages import encode_copy
+from claim_check.inbox.rows import SKIPPED, WITHDRAWN, InboxRow, storable_text
 from claim_check.inbox.store import Guard, InboxTable
 from claim_check.spec import tables
 from claim_check.spec.object_keys import id_hash, is_name
@@ -42,17 +42,14 @@ class Rejections:
     runtime: Runtime
 
     def record(self, delivery: Delivery, envelope: Envelope | None, error: PermanentError, *, by_decoder: bool) -> bool:
-        """Record that a message was rejected.
-
-        Return True if the message was already skipped, erased, or dead-lettered, and so can be deleted from the queue.
-        """
+        """Record a rejection. Return True if the message is already settled, and so can be deleted."""
         row = self._failed_row(delivery, envelope, error, by_decoder=by_decoder)
         refused = self.table.replace(row, guard=None)
         present = None if refused is None else refused.row
-        if present is None or unknown_state_of(present):
+        if present is None or present.version_error:
             return False
         guard = Guard(owner=present.owner, state=present.state)
-        if not is_settled(present):
+        if not present.is_settled:
             self.table.replace(row, guard=guard)
             return False
         if present.last_code == SKIPPED and present.message is None and row.message is not None:
@@ -60,25 +57,19 @@ class Rejections:
         return True
 
     def withdraw(self, delivery: Delivery) -> bool:
-        """Cancel the record of a message's earlier rejection, so that the consumer can try the message again.
+        """Cancel the record of an earlier rejection, if there is one, so that the consumer can try the message again.
 
-        The record, if there is one, is marked as withdrawn rather than deleted.
-
-        Returns:
-            True if it's too late to cancel, because the message has already been skipped, erased, or dead-lettered. The
-            consumer must then not process the message. Otherwise, False.
+        Return True if it's too late, because the message has been skipped, erased, or dead-lettered. The consumer must
+        then not process it.
         """
         withdrawn = replace(self._row(delivery), state="COMPLETED", last_code=WITHDRAWN)
         refused = self.table.replace(withdrawn, guard=Guard(owner=_OWNER, state="FAILED"))
-        return refused is not None and refused.row is not None and is_settled(refused.row)
+        return refused is not None and refused.row is not None and refused.row.is_settled
 
     def _failed_row(
         self, delivery: Delivery, envelope: Envelope | None, error: PermanentError, *, by_decoder: bool
     ) -> InboxRow:
-        """Build the ``FAILED`` inbox row that records a rejected message.
-
-        The row omits the payload's location, because the claim may point to another tenant's object.
-        """
+        """Build the record. It omits the payload's location, because the claim may point to another tenant's object."""
         row = replace(
             self._row(delivery),
             attempts=delivery.receive_count,
@@ -89,14 +80,13 @@ class Rejections:
         )
         if envelope is None:  # a decoder may choose a different tenant from the attribute's
             return row if by_decoder else replace(row, tenant_id=_tenant_attribute(delivery))
+        is_id_storable = not isinstance(error, InvalidEnvelope)  # the ID may be what the table rejected
         return replace(
             row,
             fingerprint=id_hash(envelope.idempotency_key),
             tenant_id=envelope.tenant_id,
             event_type=envelope.event_type,
-            message_id=None
-            if isinstance(error, InvalidEnvelope)
-            else envelope.message_id,  # the ID may be what the table rejected
+            message_id=envelope.message_id if is_id_storable else None,
             payload_bytes=envelope.payload.content_length,
         )
 
@@ -112,11 +102,6 @@ class Rejections:
             updated_at=now,
             ttl=int(now) + self.ttl_seconds,
         )
-
-
-def is_settled(record: InboxRow) -> bool:
-    """Whether a record's message was skipped, erased, or dead-lettered."""
-    return record.state in {"COMPLETED", "DEAD_LETTERED"} and not is_withdrawn(record)
 
 
 def _tenant_attribute(delivery: Delivery) -> str | None:

@@ -2,7 +2,7 @@
 
 Every release reads the same stored fields, so several of them have more than one meaning. For example, a paused load is
 stored as ``FAILED``, and a skipped event as ``COMPLETED``. `InboxRow` decodes them. Code outside this package reads its
-properties, starting with `InboxRow.status`, and a test keeps that code away from the `RAW_FIELDS`.
+properties, starting with `InboxRow.status`, and a test keeps that code away from the raw fields.
 
 See docs/internals/protocol.md#the-inbox-row.
 """
@@ -15,39 +15,31 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from claim_check.errors import WAITING, ErrorCode, UnsupportedVersion
-from claim_check.inbox.kept_messages import KeptMessage, encode_copy, is_copy
+from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, KeptMessage, encode_copy, is_copy
 from claim_check.messages.dropped_files import FILE_ID_PREFIX
+from claim_check.messages.payload_kinds import Inline
 from claim_check.spec import tables
+from claim_check.spec.limits import KIB
 from claim_check.spec.tables import INBOX_STATES, InboxState, unknown_state
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
     from claim_check.messages.envelope import Envelope
 
-RAW_FIELDS: Final = ("state", "fingerprint", "owner", "attempts_spent", "last_code", "last_message", "message")
-"""The fields that only this package and the stores may read."""
-
 UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 """States in which the consumer still has work to do."""
 
+# The values of ``last_code`` that aren't errors. `Status` says what they mean.
+PAUSED: Final = "Paused"
 RERUN: Final = "Rerun"
-"""Code of a row that an operator has reopened. With the state ``FAILED``, its message hasn't been received yet."""
+SKIPPED: Final = "Skipped"
+ERASED: Final = "Erased"
+DELETED: Final = "Deleted"
+WITHDRAWN: Final = "Withdrawn"
 
 REOPENED: Final = "reopened by an operator; its message was not received yet"
 REOPENED_AFTER_SKIP: Final = f"skipped, and then {REOPENED}"
 """The ``last_message`` of a reopened row, so that repeating the command still shows that the event was skipped."""
-
-SKIPPED: Final = "Skipped"
-"""Code of a row that an operator has completed without running the handler."""
-
-ERASED: Final = "Erased"
-"""Code of a completed row that holds none of its event's data."""
-
-DELETED: Final = "Deleted"
-"""Code of a dead-lettered row whose message an operator has deleted."""
-
-WITHDRAWN: Final = "Withdrawn"
-"""Code of a rejection record whose message has since passed the consumer's checks. Such a row isn't an event."""
 
 WAITED_TOO_OFTEN: Final = (
     "the handler was still waiting when the message reached its maximum receive count. Fix: check what it's waiting "
@@ -57,9 +49,6 @@ WAITED_TOO_OFTEN: Final = (
 NEVER_CLOSED: Final = "an earlier attempt was never closed"
 NEVER_CLOSED_AND_TIME_OVER: Final = f"{NEVER_CLOSED}, and retry_for is over"
 """The texts for recording a crash. See `InboxRow.began_after_retry_time`."""
-
-PAUSED: Final = "Paused"
-"""Code of a row whose load stopped after a commit. The next delivery resumes the load."""
 
 REPLACING: Final = "replacing-"
 """Prefix of a row's ``owner`` after its payload is replaced, until the new message is received. See `replaced_key`."""
@@ -179,54 +168,26 @@ class Position(NamedTuple):
 class InboxRow:
     """The inbox's record of one event. Times are in seconds since the epoch.
 
-    Two other kinds of row share the table:
+    Two other kinds of row share the table, and its transitions:
 
-    - A *rejection* records a rejected message, such as a malformed one, under its SQS message ID (see `is_rejection`).
-      If the message stays in a FIFO queue and holds up its message group, the row is a *blocking rejection*.
-    - A *marker* records that a payload was replaced, or redirects one event ID to another (see `is_replaced_record`). A
-      marker that redirects is called a *link*, and its ``message_id`` is the ID of the target event.
+    - A *rejection* records a rejected message, such as a malformed one, under its SQS message ID. If the message stays
+      in a FIFO queue and holds up its message group, the row is a *blocking rejection*.
+    - A *marker* records that a payload was replaced. A *link* is a marker whose ``message_id`` is another event's ID.
 
-    Six fields have more than one meaning, which keeps the stored format the same across releases.
-
-    ``fingerprint``
-        - Normally, `Envelope.fingerprint`, which tells a duplicate from a conflict.
-        - After a load has committed a batch, that value followed by the load's position. Read the two parts through
-          `event_fingerprint` and `position`.
-        - In a blocking rejection, the hash of the idempotency key, if the message could be decoded. In any other
-          rejection, an empty string.
-        - In a marker for a replaced payload, that payload's fingerprint.
-        - In a link, the placeholder value `REPLACING`.
-
-    ``owner``
-        - Normally, a random token that identifies the attempt that took the lease. A new token is stored when
-          dead-lettering starts, and by `Inbox.rerun`, `Inbox.skip`, and `Inbox.erase`.
-        - After a load has committed a batch, the token followed by the load's position. For example, ``<token>/1/500``
-          means that the handler's first load has committed 500 items.
-        - While the row waits for a replacement message, the constant `REPLACING` followed by a token.
-        - In a marker, the constant `REPLACING` with no token.
-        - In a blocking rejection, the string ``rejected``.
-
-    ``attempts_spent``
-        - In a dead-lettered row, the number of attempts that were made. ``attempts`` is then reset for a redrive.
-        - During a load, the message's receive count at the last commit, so that earlier receives don't lengthen the
-          backoff.
-
-    ``last_code``
-        - Normally, the error code of the last failure, with its text in ``last_message``. A commit clears both.
-        - A status that isn't an error: `PAUSED`, `RERUN`, `SKIPPED`, `ERASED`, `DELETED`, or `WITHDRAWN`. A handler's
-          error can have the same name, so check ``state`` as well.
-        - In a marker, always `ERASED`, because a marker contains no event data.
-
-    ``message``
-        - In a row that the handler completed, a shortened form of the message. It omits values that the row already
-          has, such as the tenant ID. A rerun rebuilds the full message. See `kept_messages`.
-        - In a row that blocks its FIFO group, or was dead-lettered or skipped, a compressed copy of the whole message,
-          or a note that the message was too large. See `message_copies`.
-
-    ``first_seen_at``
-        - Normally, when the event first passed the gate.
-        - With ``retry_for`` or a webhook's retry schedule, when the current series of failures began.
-        - In a blocking rejection, when the message was sent.
+    Attributes:
+        state: One of five states. `status` refines it.
+        fingerprint: `Envelope.fingerprint`, which tells a duplicate from a conflict, followed by a load's `position`.
+            A blocking rejection has the hash of the idempotency key, if that's known. A marker has the replaced
+            payload's fingerprint, and a link has `REPLACING`.
+        owner: The random token of the attempt or operator that took the row, followed by a load's position, as in
+            ``<token>/1/500``. It's prefixed with `REPLACING` after a payload is replaced. A marker has only that
+            prefix, and a blocking rejection has ``rejected``.
+        attempts_spent: In a dead-lettered row, the attempts that were made. During a load, the message's receive count
+            at the last commit, so that earlier receives don't lengthen the backoff.
+        last_code: The code of the last error, or of a `status`, with its text in ``last_message``.
+        message: See `kept_message`.
+        first_seen_at: When the event first passed the gate, or a blocking rejection's message was sent. With
+            ``retry_for`` or a webhook's retry schedule, when the current series of failures began.
     """
 
     key: str
@@ -360,9 +321,7 @@ class InboxRow:
     @property
     def last_outcome(self) -> Status | None:
         """The kind of `last_error`: ``FAILED``, ``WAITING``, ``PAUSED``, or ``REOPENED``, or None if there's none."""
-        if self.last_code is None or self.is_completed:
-            return None
-        return _STATUS_OF_CODE.get(("FAILED", self.last_code), Status.FAILED)
+        return _STATUS_OF_CODE.get(("FAILED", self.last_code), Status.FAILED) if self.last_error else None
 
     @property
     def failure(self) -> Failure:
@@ -437,18 +396,12 @@ class InboxRow:
 
     @property
     def event_fingerprint(self) -> str:
-        """The event's `Envelope.fingerprint`.
-
-        A resumable load appends its progress to the row's ``fingerprint`` field. This property strips that suffix.
-        """
+        """The event's `Envelope.fingerprint`, without a load's position."""
         return self.fingerprint.partition(POSITION_MARK)[0].partition(DIGEST_MARK)[0]
 
     @property
     def position(self) -> Position:
-        """The committed progress of the event's resumable load.
-
-        The progress is cleared when the handler completes the event, but kept when an operator skips the event.
-        """
+        """The committed progress of the event's loads. The handler's completion clears it, but a skip doesn't."""
         before, _, position = self.fingerprint.partition(POSITION_MARK)
         if not position:
             return Position()
@@ -456,19 +409,50 @@ class InboxRow:
         return Position(int(loops), int(items), before.partition(DIGEST_MARK)[2])
 
     def fingerprint_at(self, position: Position) -> str:
-        """Return the event's fingerprint with a resumable load's ``position`` appended.
-
-        A load saves its progress by storing this value in the row's ``fingerprint`` field.
-        """
+        """Return the ``fingerprint`` that records a load's ``position``."""
         digest = f"{DIGEST_MARK}{position.digest}" if position.digest else ""
         return f"{self.event_fingerprint}{digest}{POSITION_MARK}{position.loops}/{position.items}"
 
     @property
     def kept_message(self) -> KeptMessage:
         """What the row holds of its SQS message."""
-        return KeptMessage(self)
+        header = {
+            "messageId": self.message_id,
+            "idempotencyKey": self.message_id,
+            "eventType": self.event_type,
+            "tenantId": self.tenant_id,
+            "correlationId": self.correlation_id,
+        }
+        claim = {
+            "bucket": self.payload_bucket,
+            "key": self.payload_key,
+            "versionId": self.payload_version,
+            "contentLength": self.payload_bytes,
+            "sha256": self.fingerprint.partition(":")[0],
+        }
+        return KeptMessage(self.message, header, claim, self._why_no_message)
+
+    def _why_no_message(self) -> str:
+        """Infer why the row holds no message. The text may list several possible causes."""
+        too_long = f"its message has more than {KEPT_MESSAGE_BYTES // KIB} KiB"
+        if self.is_dead_letter:
+            return "its consumer had keep_messages=False, or a version before 0.7"
+        if self.fingerprint.startswith("unverified-"):
+            return "its payload was not verified"
+        if self.payload_key is None and (self.payload_bytes or 0) > KEPT_MESSAGE_BYTES:
+            return too_long
+        if self.last_code == SKIPPED:
+            return "it was skipped, and no consumer has kept its message since"
+        return f"its consumer had keep_messages=False or version 0.1, or {too_long}"
 
     # --- Changed copies, which aren't stored ------------------------------------------------------------------------
+
+    def with_claim_of(self, envelope: Envelope) -> InboxRow:
+        """Return the row with the payload location of ``envelope``."""
+        claim = envelope.payload
+        if isinstance(claim, Inline):
+            return replace(self, payload_bucket=None, payload_key=None, payload_version=None)
+        return replace(self, payload_bucket=claim.bucket, payload_key=claim.key, payload_version=claim.version_id)
 
     def with_copy(self, envelope: Envelope | None, delivery: Delivery) -> InboxRow:
         """Return the row with a copy of a whole message."""

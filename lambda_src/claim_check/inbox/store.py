@@ -77,10 +77,7 @@ class HandlerTransaction(Protocol):
     """The ``tx`` that a handler receives. Each store adds its own methods for reading and writing."""
 
     def load(self, items: Iterable[Any], apply: Callable[[list[Any], Any], object], size: int | None = None) -> int:
-        """Write ``items`` in batches by calling ``apply(batch, tx)``, committing each item exactly once.
-
-        See `claim_check.handler.transaction.BaseTransaction` for details.
-        """
+        """See `claim_check.handler.transaction.BaseTransaction.load`."""
 
     def end(self) -> Any:
         """Return the writes to commit. Any later write raises an error, since it would be lost."""
@@ -115,36 +112,19 @@ class InboxTable(Protocol):
         """
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
-        """Take the lease on an inbox row atomically, if `claim_check.inbox.may_take` allows it.
-
-        ``wanted`` is the row to write, with the caller's owner token and lease expiry. The stored row keeps its
-        history, and its attempt count goes up by one. See `claim_check.inbox.taken`.
+        """Take the lease atomically if `claim_check.inbox.may_take` allows it, as `claim_check.inbox.taken` describes.
 
         Raises:
             InvalidEnvelope: The database can't store one of the row's values.
         """
 
     def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
-        """Write ``row`` if the stored row matches ``guard``, and return None on success.
+        """Write ``row`` if the stored row matches ``guard``, or, without one, doesn't exist. Return None on success."""
 
-        Without a guard, the row must not exist yet.
-        """
+    def complete(self, row: InboxRow, *, guard: Guard, writes: Any, token: str) -> Refused | WriteRefused | None:
+        """Commit ``row`` and the result of `HandlerTransaction.end` if ``guard`` matches. Return None on success.
 
-    def complete(
-        self,
-        row: InboxRow,
-        *,
-        guard: Guard,
-        writes: Any,
-        token: str,
-    ) -> Refused | WriteRefused | None:
-        """Commit ``row`` and the handler's writes in one transaction, and return None on success.
-
-        Args:
-            row: The completed row or, during a load, the row with its next position.
-            guard: What the stored row must match. If it doesn't, nothing is committed.
-            writes: The result of `HandlerTransaction.end`.
-            token: An idempotency token of up to 36 characters, which lets the database recognize a repeated request.
+        ``token`` has up to 36 characters, and lets the database recognize a repeated request.
 
         Raises:
             CommitFailed: The commit was rejected for a reason that a retry can't fix, such as denied access.

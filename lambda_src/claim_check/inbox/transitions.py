@@ -14,20 +14,18 @@ See docs/internals/protocol.md#consuming-a-message.
 
 from __future__ import annotations
 
-import dataclasses
 import hashlib
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
 from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
-from claim_check.inbox.kept_messages import has_message, kept_message, renewed, with_claim_of
-from claim_check.inbox.message_copies import encode_copy, without_copy
-from claim_check.inbox.rejections import Rejections, is_settled
+from claim_check.inbox.kept_messages import encode_copy, shorten
+from claim_check.inbox.rejections import Rejections
 from claim_check.inbox.rows import (
     DELETED,
     ERASED,
@@ -38,26 +36,13 @@ from claim_check.inbox.rows import (
     REPLACING,
     RERUN,
     SKIPPED,
-    UNFINISHED,
     InboxRow,
     Position,
-    can_be_rerun,
-    is_erased,
-    is_of_file,
-    linked_id,
+    Status,
     replaced_key,
-    unknown_state_of,
-    was_skipped,
 )
-from claim_check.inbox.store import (
-    Guard,
-    HandlerTransaction,
-    InboxTable,
-    Taken,
-    WriteRefused,
-)
+from claim_check.inbox.store import Guard, HandlerTransaction, InboxTable, Taken, WriteRefused
 from claim_check.messages.payload_kinds import ComparedClaim, Inline
-from claim_check.messages.rerun import was_completed
 from claim_check.retry import Retry
 from claim_check.runtime import Runtime
 from claim_check.spec import tables
@@ -94,7 +79,7 @@ class Lease:
     row: InboxRow
     possibly_crashing: bool
     interrupted: bool = False
-    copy: Callable[[], str] | None = dataclasses.field(default=None, compare=False, repr=False)
+    copy: Callable[[], str] | None = field(default=None, compare=False, repr=False)
 
 
 class HeldLease:
@@ -165,12 +150,7 @@ class HeldLease:
 
 @dataclass(frozen=True, slots=True)
 class NotTaken:
-    """The gate's result when a delivery doesn't get the lease.
-
-    Attributes:
-        verdict: The reason that the lease wasn't granted.
-        row: The inbox row that the gate found.
-    """
+    """The gate's result when a delivery doesn't get the lease: why not, and the row that the gate found."""
 
     verdict: Verdict
     row: InboxRow
@@ -179,11 +159,11 @@ class NotTaken:
 class Inbox:
     """One consumer's inbox, with a method for each state change of an event's row.
 
-    The consumer calls methods such as `gate` and `complete` to process messages. Operators use methods such as `rerun`
-    and `skip`, through the CLI, to make repairs.
-
     Methods that reach the database raise `Unavailable` if it doesn't respond, and are then safe to repeat. Those that
     need a lease raise `LostLease`, having written nothing, if someone else has taken over the row.
+
+    Rows are kept for ``ttl_seconds`` after their last change. A consumer without a DLQ passes `UNLIMITED_ATTEMPTS` as
+    ``max_attempts``.
     """
 
     def __init__(
@@ -196,11 +176,6 @@ class Inbox:
         keep_messages: bool = True,
         runtime: Runtime = Runtime(),
     ) -> None:
-        """Open an inbox.
-
-        Rows are kept for ``ttl_seconds`` after their last change. A consumer without a DLQ passes `UNLIMITED_ATTEMPTS`
-        as ``max_attempts``.
-        """
         self._table = table
         self._consumer = consumer
         self._keep_messages = keep_messages
@@ -242,21 +217,24 @@ class Inbox:
             return self._with_copy(lease, envelope, delivery)
         if reply.row is None:
             raise Unavailable("the inbox row was deleted while the gate was checking it")
-        if error := unknown_state_of(reply.row):
+        if error := reply.row.version_error:
             raise error
         if _is(reply.row, wanted.owner, "IN_PROGRESS"):  # our write succeeded, but its response was lost
             lease = Lease(reply.row, possibly_crashing=reply.row.attempts > 1)  # the previous state is unknown
             return self._with_copy(lease, envelope, delivery)
         verdict = judge(reply.row, wanted, now=now, max_attempts=max_attempts)
-        if verdict is Verdict.CONFLICT and (marker := self._marker_if_obsolete(reply.row, wanted.fingerprint)):
+        # A message whose payload was replaced is obsolete only once the event is completed. Until then, it may be the
+        # event's only message, because the replacement may never have been sent, or may have been deleted.
+        may_be_obsolete = verdict is Verdict.CONFLICT and reply.row.is_completed
+        if may_be_obsolete and (marker := self.look(replaced_key(reply.row.key, wanted.fingerprint))):
             for row in (marker, reply.row):
                 # Renewing an uploaded file's row could overwrite a concurrent `keep_forever`.
-                if self._expiry(delivery.sent_at) > row.ttl and not is_of_file(wanted):
+                if self._expiry(delivery.sent_at) > row.ttl and not wanted.is_of_file:
                     self._renew(row, ttl=wanted.ttl)
             return NotTaken(Verdict.DUPLICATE, reply.row)
         lacks_message = self._keep_messages and reply.row.last_code == SKIPPED and reply.row.message is None
         if verdict is Verdict.DUPLICATE and (lacks_message or self._expiry(delivery.sent_at) > reply.row.ttl):
-            self._remember_longer(reply.row, wanted, envelope, delivery)
+            self._renew(self._with_duplicate(reply.row, envelope, delivery), ttl=wanted.ttl)
         return NotTaken(verdict, reply.row)
 
     def turn_lock(self) -> TryLock | None:
@@ -267,38 +245,20 @@ class Inbox:
     def transaction(
         self, deadline: Deadline, end_reading: Callable[[], None]
     ) -> AbstractContextManager[HandlerTransaction]:
-        """Open a transaction for a handler's writes. Uncommitted writes are discarded when the ``with`` block ends.
-
-        See `InboxTable.transaction` for the arguments.
-        """
+        """Open a transaction for a handler's writes. See `InboxTable.transaction`."""
         return self._table.transaction(deadline, end_reading)
 
     def complete(
-        self,
-        lease: Lease,
-        writes: Any,
-        *,
-        at: float,
-        message: str | None = None,
-        number: int = 1,
+        self, lease: Lease, writes: Any, *, at: float, message: str | None = None, number: int = 1
     ) -> int | None:
         """Commit the handler's writes together with the ``COMPLETED`` row, if the row still has this lease's token.
 
-        When you repeat a commit, pass the same arguments: DynamoDB requires identical requests for one client token.
-
-        Args:
-            lease: The lease from `gate` or `advance`.
-            writes: The result of `HandlerTransaction.end`.
-            at: The time of completion.
-            message: The SQS message, encoded by `kept_message`. It's stored in the row so that an operator can `rerun`
-                the event later.
-            number: Counts the commits within this attempt, so that each call of the handler gets its own client token.
-
-        Returns:
-            None on success. If the database rejected one of the handler's writes, the index of that write.
+        Return None on success, or the index of a write that the database rejected. ``message`` comes from
+        `kept_message`. ``number`` counts the commits within this attempt, so that each call of the handler gets its own
+        client token. When you repeat a commit, pass the same arguments, including the time ``at``: DynamoDB requires
+        identical requests for one client token.
 
         Raises:
-            LostLease: Someone else has taken over the row. Nothing was committed.
             CommitFailed: The commit was rejected for a reason that a retry can't fix.
         """
         row = self._changed(
@@ -319,11 +279,8 @@ class Inbox:
         return answer if isinstance(answer, int) else None
 
     def _commit(self, lease: Lease, row: InboxRow, writes: Any, *, token: str) -> InboxRow | int:
-        """Commit ``row`` and the handler's ``writes`` together, provided that ``lease`` is still held.
-
-        ``token`` is the request's idempotency token. Return the stored row, or the index of a rejected write.
-        """
-        guard = _guard(lease.row, "IN_PROGRESS")
+        """Commit ``row`` and ``writes`` under a lease. Return the stored row, or the index of a rejected write."""
+        guard = Guard.of(lease.row, "IN_PROGRESS")
         reply = self._table.complete(row, guard=guard, writes=writes, token=token)
         if reply is None:
             return row
@@ -338,21 +295,17 @@ class Inbox:
     ) -> bool:
         """Record a failed attempt, and release the lease. With ``refund``, the attempt doesn't count.
 
-        ``failing_since`` is stored for `claim_check.consume.retry_time`.
-
-        Returns:
-            True if the inbox row shows that the attempt actually succeeded. That happens when the database applied the
-            commit, but its response was lost.
+        Return True if the attempt actually succeeded: the database applied its commit, but the response was lost.
         """
         attempts = max(0, lease.row.attempts - 1) if refund else lease.row.attempts
         row = self._changed(
             lease.row, state="FAILED", lease_until=0.0, attempts=attempts, last_code=code, last_message=message
         )
         if lease.copy is not None and row.message is None and code != PAUSED:
-            row = dataclasses.replace(row, message=lease.copy())
+            row = replace(row, message=lease.copy())
         if failing_since is not None:
-            row = dataclasses.replace(row, first_seen_at=failing_since)
-        reply = self._table.replace(row, guard=_guard(row, "IN_PROGRESS"))
+            row = replace(row, first_seen_at=failing_since)
+        reply = self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
         if reply is None:
             return False
         present = reply.row
@@ -365,24 +318,19 @@ class Inbox:
 
     def extend(self, lease: Lease, *, seconds: float) -> Lease:
         """Make a lease expire ``seconds`` from now."""
-        row = dataclasses.replace(lease.row, lease_until=self._runtime.now() + seconds)
-        reply = self._table.replace(row, guard=_guard(row, "IN_PROGRESS"))
+        row = replace(lease.row, lease_until=self._runtime.now() + seconds)
+        reply = self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
         if reply is None:
-            return dataclasses.replace(lease, row=row)
+            return replace(lease, row=row)
         if reply.row is not None and _attempt_of(reply.row) == _attempt_of(row):  # the attempt has ended or advanced
             return lease
         raise LostLease("another worker has taken this message over; its lease cannot be extended")
 
     def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:
-        """Commit the writes for one batch of a resumable load, and save the load's new position atomically.
+        """Commit one batch of a load with its new position. Return the new lease, or the index of a rejected write.
 
-        Return the new lease, or the index of a rejected write.
-
-        The load has made progress, so the commit resets the count of failures.
-
-        The commit is conditional on the row's ``owner`` field, which identifies the lease holder. The commit also
-        writes the new position into that field. So a repeat of the commit fails its condition, and can't apply the
-        batch twice.
+        Progress resets the count of failures. The position is also appended to ``owner``, so a repeat of the commit
+        fails its condition, and can't apply the batch twice.
         """
         row = self._changed(
             lease.row,
@@ -432,7 +380,7 @@ class Inbox:
             last_code=code,
             last_message=message,
         )
-        self._replace(dead_lettering, _guard(row, row.state, with_lease=not holds_lease))
+        self._replace(dead_lettering, Guard.of(row, with_lease=not holds_lease))
         return dead_lettering
 
     def start_dead_lettering_unclaimed(
@@ -463,84 +411,68 @@ class Inbox:
         reply = self._table.replace(dead_lettering, guard=None)
         if reply is None or reply.row is None:
             return dead_lettering
-        if is_settled(reply.row):
+        if reply.row.is_settled:
             return None
-        if error := unknown_state_of(reply.row):
+        if error := reply.row.version_error:
             raise LostLease(str(error))
         if reply.row.owner != dead_lettering.owner:
-            self._replace(dead_lettering, _guard(reply.row, reply.row.state))
+            self._replace(dead_lettering, Guard.of(reply.row))
         return dead_lettering
 
     def _under_former_key(self, row: InboxRow) -> InboxRow:
-        """Return ``row``, switching to the key format of release 0.1 if the table already has a row under that old key.
+        """Return ``row`` under the key that release 0.1 used, if that release began to dead-letter the message.
 
-        A row under the old key means that release 0.1 began to dead-letter the message.
-
-        A consumer may not have permission to read the table. So, like `look`, this method makes a conditional write
-        that is sure to fail, and the database returns any stored row with the failure. The condition requires the
-        random token in ``row.owner``, which hasn't been stored yet.
+        As in `look`, the write is sure to fail: its condition requires ``row.owner``, which hasn't been stored yet.
         """
-        former = dataclasses.replace(row, key=former_dead_letter_key(row.sqs_message_id))
-        refused = self._table.replace(former, guard=_guard(row, row.state))
+        former = replace(row, key=former_dead_letter_key(row.sqs_message_id))
+        refused = self._table.replace(former, guard=Guard.of(row))
         return row if refused is not None and refused.row is None else former
 
     def finish_dead_lettering(self, row: InboxRow) -> None:
         """Mark a row as ``DEAD_LETTERED``, once its copy is in the DLQ."""
         dead_lettered = self._changed(row, state="DEAD_LETTERED", lease_until=0.0)
-        self._replace(dead_lettered, _guard(row, "DEAD_LETTERING"))
+        self._replace(dead_lettered, Guard.of(row, "DEAD_LETTERING"))
 
     def reopen(self, row: InboxRow) -> None:
-        """Change a row from ``DEAD_LETTERING`` back to ``FAILED``, so that its message can be processed again.
-
-        This is needed if the consumer's DLQ was removed while the message was being dead-lettered.
-        """
+        """Change a row from ``DEAD_LETTERING`` back to ``FAILED``, because the consumer's DLQ has been removed."""
         failed = self._changed(row, state="FAILED", lease_until=0.0)
-        self._replace(failed, _guard(row, "DEAD_LETTERING", with_lease=True))
+        self._replace(failed, Guard.of(row, "DEAD_LETTERING", with_lease=True))
 
     # --- Repairs that operators make through the CLI ----------------------------------------------------------------
 
     def rerun(self, row: InboxRow) -> None:
-        """Reopen a completed row, so that the event is processed again when its message arrives.
-
-        The row must satisfy `can_be_rerun`. If an operator skipped the event partway through a resumable load, the load
-        continues after its last committed item.
-        """
+        """Reopen a row that `can_be_rerun`. A load that was skipped partway continues after its last committed item."""
         reopened = self._changed(
             row,
             state="FAILED",
             owner=self._runtime.new_id(),
             attempts=0,
             last_code=RERUN,
-            last_message=REOPENED_AFTER_SKIP if was_skipped(row) else REOPENED,
+            last_message=REOPENED_AFTER_SKIP if row.was_skipped else REOPENED,
         )
-        self._replace(reopened, _guard(row, row.state))
+        self._replace(reopened, Guard.of(row))
 
     def skip(self, row: InboxRow, *, note: str) -> None:
         """Complete an unfinished row without running the handler, so that its message is deleted as a duplicate.
 
-        The row keeps its copy of the message. If the handler was partway through a resumable load, the row also keeps
-        the load's position. A later rerun can then continue the load instead of starting over.
+        The row keeps its copy of the message and a load's position, so that a rerun can continue the load.
         """
         skipped = self._changed(
-            row,
-            state="COMPLETED",
-            owner=self._runtime.new_id(),
-            last_code=SKIPPED,
-            last_message=note,
+            row, state="COMPLETED", owner=self._runtime.new_id(), last_code=SKIPPED, last_message=note
         )
-        self._replace(skipped, _guard(row, row.state))
+        self._replace(skipped, Guard.of(row))
 
     def unreceived_row(self, envelope: Envelope, delivery: Delivery) -> InboxRow:
         """Build a row for a dead-lettered event that has no inbox row, without storing it."""
         expires = not isinstance(envelope.payload, ComparedClaim)
         row = self._wanted(envelope, delivery, now=self._runtime.now(), lease_until=0.0, expires=expires)
-        return dataclasses.replace(row, state="DEAD_LETTERED")
+        return replace(row, state="DEAD_LETTERED")
 
     def record_replaced(self, row: InboxRow) -> None:
-        """Record that the payload of the event in ``row`` is being replaced.
+        """Store a marker for the payload of ``row``, which is being replaced.
 
-        The record is a separate inbox row, called a marker. A message with the old payload may still arrive after the
-        event is completed. The marker lets the consumer treat that message as a duplicate instead of a conflict.
+        A message with the old payload may still arrive after the event is completed. The marker makes it a duplicate
+        instead of a conflict.
         """
         record = self._record_of(row, row.event_fingerprint)
         if self._table.replace(record, guard=None) is not None:
@@ -549,16 +481,13 @@ class Inbox:
     def replace_payload(
         self, row: InboxRow, envelope: Envelope, *, exists: bool, state: InboxState = "DEAD_LETTERED"
     ) -> InboxRow:
-        """Update an event's row to refer to a new payload, which ``envelope`` describes.
+        """Point an event's row at the new payload of ``envelope``. The row keeps a load's position and digest.
 
-        If a resumable load was under way, the row keeps the load's position and the digest of the committed items.
-
-        The CLI calls this for ``dlq replace``, and the row stays ``DEAD_LETTERED`` until the new message arrives. The
-        consumer calls this when a file is uploaded again to a watched S3 prefix. The consumer is about to process the
-        new upload, so it passes ``state="FAILED"``, a state in which the gate allows a retry.
+        After ``dlq replace``, the row stays ``DEAD_LETTERED`` until the new message arrives. A consumer that is about
+        to process a file's new upload passes ``state="FAILED"``, so that the gate lets it through.
         """
         replaced = self._changed(
-            with_claim_of(row, envelope),
+            row.with_claim_of(envelope),
             state=state,
             owner=REPLACING + self._runtime.new_id(),
             fingerprint=envelope.fingerprint + row.fingerprint.removeprefix(row.event_fingerprint),
@@ -568,7 +497,7 @@ class Inbox:
             payload_bytes=envelope.payload.content_length,
             message=None,
         )
-        self._replace(replaced, _guard(row, row.state, with_lease=True) if exists else None)
+        self._replace(replaced, Guard.of(row, with_lease=True) if exists else None)
         return replaced
 
     def mark_deleted(self, row: InboxRow, *, note: str) -> None:
@@ -583,19 +512,17 @@ class Inbox:
         A row isn't marked if it's completed, leased, reopened for a rerun, or in an unknown state.
         """
         now = self._runtime.now()
-        expires = row.ttl if row.position.loops or is_of_file(row) else int(now) + DAY_SECONDS
-        deleted = dataclasses.replace(without_copy(row), last_code=DELETED, last_message=note, ttl=expires)
+        expires = row.ttl if row.position.loops or row.is_of_file else int(now) + DAY_SECONDS
+        deleted = replace(row.without_copy(), last_code=DELETED, last_message=note, ttl=expires)
         if row.state == "DEAD_LETTERED":
-            self._table.replace(deleted, guard=_guard(row, row.state))
-        elif row.state in UNFINISHED and not can_be_rerun(row) and row.lease_until <= now:
+            self._table.replace(deleted, guard=Guard.of(row))
+        elif row.is_unfinished and not row.can_be_rerun and row.lease_until <= now:
             # SQS moved the message to the DLQ itself. The row must still show that the event was abandoned.
             spent = max(row.attempts, row.attempts_spent)
-            moved = dataclasses.replace(
-                deleted, state="DEAD_LETTERED", lease_until=0.0, attempts=0, attempts_spent=spent
-            )
-            self._table.replace(moved, guard=_guard(row, row.state, with_lease=True))
+            moved = replace(deleted, state="DEAD_LETTERED", lease_until=0.0, attempts=0, attempts_spent=spent)
+            self._table.replace(moved, guard=Guard.of(row, with_lease=True))
         elif row.state == "DEAD_LETTERING" and row.message is not None:
-            self._table.replace(without_copy(row), guard=_guard(row, row.state))
+            self._table.replace(row.without_copy(), guard=Guard.of(row))
 
     def erase(self, row: InboxRow) -> None:
         """Erase the event's data from an inbox row, except for the fields that are needed to recognize a duplicate.
@@ -608,7 +535,7 @@ class Inbox:
         """
         present: InboxRow | None = row
         while present is not None:
-            if error := unknown_state_of(present):
+            if error := present.version_error:
                 raise error
             erased = InboxRow(
                 key=present.key,
@@ -620,7 +547,7 @@ class Inbox:
                 last_code=ERASED,
                 ttl=present.ttl,
             )
-            refused = self._table.replace(self._changed(erased), guard=_guard(present, present.state))
+            refused = self._table.replace(self._changed(erased), guard=Guard.of(present))
             present = refused.row if refused else None
 
     # --- Repeated uploads of dropped files: see claim_check.drops.repeated_uploads --------------------------------
@@ -636,109 +563,67 @@ class Inbox:
         return None if refused is None else refused.row
 
     def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
-        """Stop an uploaded file's inbox row from expiring, and replace the fingerprint in the row.
-
-        This is needed for a file that was uploaded before the ``once_per`` option was set. That option detects repeated
-        uploads by comparing fingerprints of the files' content, so it needs the row permanently. The row must not be
-        leased.
-        """
+        """Give a file's row the lifetime and the ``fingerprint`` that ``once_per`` needs. It must not be leased."""
         position = row.fingerprint.removeprefix(row.event_fingerprint)
-        kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
-        if self._table.replace(kept, guard=_guard(row, row.state, with_lease=True)) is not None:
+        kept = replace(row, ttl=NEVER, fingerprint=fingerprint + position)
+        if self._table.replace(kept, guard=Guard.of(row, with_lease=True)) is not None:
             raise LostLease("the row of an earlier upload has just changed")
 
     def link(self, key: str, row: InboxRow, *, message_id: str, replacing: InboxRow | None = None) -> None:
-        """Store an inbox row that redirects an uploaded file's new event ID to its original ID. See `linked_id`.
+        """Store a link under ``key``, which leads to a file's original event: ``row``, with the ID ``message_id``.
 
-        Args:
-            key: The row key for the new event ID.
-            row: The inbox row of the original event.
-            message_id: The original event ID.
-            replacing: The row to overwrite, if a row already exists under ``key``. No attempt may hold a lease on that
-                row.
+        ``replacing`` is the row that's already stored under ``key``, if any. It must not be leased.
         """
-        link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id, ttl=NEVER)
-        guard = None if replacing is None else _guard(replacing, replacing.state, with_lease=True)
+        link = replace(self._record_of(row, REPLACING), key=key, message_id=message_id, ttl=NEVER)
+        guard = None if replacing is None else Guard.of(replacing, with_lease=True)
         refused = self._table.replace(link, guard=guard)
-        if refused is not None and (refused.row is None or linked_id(refused.row) != message_id):
+        if refused is not None and (refused.row is None or refused.row.linked_id != message_id):
             raise LostLease("another upload of this file has just been received")
 
     # --- Helpers ----------------------------------------------------------------------------------------------------
 
     def kept_message(self, envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
-        """Encode a message for storage in its completed inbox row, so that an operator can rerun the event.
-
-        Return None if storing messages is turned off, the message is too long, or its payload is unverified.
-        """
-        return kept_message(envelope, row, delivery) if self._keep_messages else None
+        """Shorten a message for its completed row. Return None if it isn't to be kept, or can't be."""
+        return shorten(envelope, row.kept_message, delivery) if self._keep_messages else None
 
     def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
-        """Arrange for a copy of the SQS message to be saved in the inbox row, and return the updated lease.
+        """Have the row keep a copy of a message that can block its FIFO group, because its attempts are unlimited.
 
-        This applies only if attempts are unlimited and ``keep_messages`` is on. A failing message then stays in the
-        queue and blocks its FIFO group. The copy lets an operator inspect or export that message.
-
-        A first attempt saves the copy only if the attempt fails, so success costs nothing extra. A retry saves the copy
-        before the handler runs, in case the handler crashes. The retry can't rely on an earlier copy, because taking
-        the lease overwrites the row's ``message`` field.
+        A first attempt saves the copy only if it fails, so success costs nothing extra. A retry saves the copy before
+        the handler runs, in case the handler crashes. It can't rely on an earlier copy, because the gate overwrites it.
         """
         if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
             return lease
         row = lease.row
         copy = partial(encode_copy, envelope, delivery)
         if row.attempts > 1 or lease.possibly_crashing:
-            row = dataclasses.replace(row, message=copy())
+            row = replace(row, message=copy())
             with suppress(Unavailable):  # the attempt doesn't need the copy, and its next write detects a lost lease
-                self._table.replace(row, guard=_guard(row, "IN_PROGRESS"))
-        return dataclasses.replace(lease, row=row, copy=copy)
+                self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
+        return replace(lease, row=row, copy=copy)
 
-    def _marker_if_obsolete(self, row: InboxRow, fingerprint: str) -> InboxRow | None:
-        """Return the marker from `record_replaced` if a message is obsolete, and so can be deleted.
-
-        A message is obsolete if both of these are true:
-
-        - The message's payload, which ``fingerprint`` identifies, has been replaced by a new payload.
-        - The event is completed. Until then, the old message may be the event's only message, because the replacement
-          message may never have been sent, or may have been deleted.
-        """
-        return self.look(replaced_key(row.key, fingerprint)) if row.state == "COMPLETED" else None
-
-    def _remember_longer(self, row: InboxRow, newest: InboxRow, envelope: Envelope, delivery: Delivery) -> None:
-        """Postpone a completed row's expiry when a newer duplicate arrives, and point the row at the newer payload.
-
-        The row has to exist for as long as the duplicate can be redelivered.
-        """
-        if is_erased(row):
-            changed = row
-        elif self._keep_messages and has_message(row):
-            changed = renewed(row, envelope)
-        else:
-            changed = self._with_first_message(row, envelope, delivery)
-        self._renew(changed, ttl=newest.ttl)
+    def _with_duplicate(self, row: InboxRow, envelope: Envelope, delivery: Delivery) -> InboxRow:
+        """Point a completed row at a newer duplicate, whose payload expires later, so that a rerun reads that one."""
+        if row.status is Status.ERASED:
+            return row
+        changed = row.with_claim_of(envelope)
+        if self._keep_messages and row.kept_message.is_readable:
+            message = row.kept_message.renewed(envelope, changed.kept_message)
+            return row if message is None else replace(changed, message=message)
+        changed = replace(changed, group_id=delivery.group_id, correlation_id=envelope.correlation_id)
+        message = self.kept_message(envelope, changed, delivery)
+        needs_copy = message is None or delivery.was_completed  # only a copy shows that a rerun was skipped
+        if needs_copy and self._keep_messages and row.status is Status.SKIPPED:
+            return changed.with_copy(envelope, delivery)
+        return replace(changed, message=message)
 
     def _renew(self, row: InboxRow, *, ttl: int) -> None:
-        if self._table.replace(dataclasses.replace(row, ttl=ttl), guard=_guard(row, "COMPLETED")) is not None:
+        """Postpone a completed row's expiry. It has to exist for as long as a duplicate can be redelivered."""
+        if self._table.replace(replace(row, ttl=ttl), guard=Guard.of(row, "COMPLETED")) is not None:
             raise Unavailable("the inbox row changed while the gate was checking it")
 
-    def _with_first_message(self, row: InboxRow, envelope: Envelope, delivery: Delivery) -> InboxRow:
-        """Return a completed row with the message in ``delivery`` stored in it, so that the event can be rerun later.
-
-        This is used when a duplicate of a completed event arrives, and the event's row has no stored message yet.
-        """
-        changed = dataclasses.replace(
-            with_claim_of(row, envelope), group_id=delivery.group_id, correlation_id=envelope.correlation_id
-        )
-        message = self.kept_message(envelope, changed, delivery)
-        needs_copy = message is None or was_completed(delivery)  # only a copy shows that a rerun was skipped
-        if needs_copy and self._keep_messages and row.last_code == SKIPPED:
-            message = encode_copy(envelope, delivery)
-        return dataclasses.replace(changed, message=message)
-
     def _record_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
-        """Build an extra inbox row, which records that the payload with this ``fingerprint`` was replaced.
-
-        The extra row lets the consumer recognize a late message that still has the old payload. See `replaced_key`.
-        """
+        """Build the marker for the replaced payload that has this ``fingerprint``."""
         record = InboxRow(
             key=replaced_key(row.key, fingerprint),
             state="COMPLETED",
@@ -752,10 +637,7 @@ class Inbox:
         return self._changed(record)
 
     def _replace(self, row: InboxRow, guard: Guard | None) -> None:
-        """Write a row, or raise `LostLease` if the write is rejected.
-
-        A rejection is ignored if an earlier request has already written the same row.
-        """
+        """Write a row, or raise `LostLease`, unless an earlier request has already written it."""
         reply = self._table.replace(row, guard=guard)
         if reply is not None and not _is(reply.row, row.owner, row.state):
             raise LostLease("another worker has taken this message over")
@@ -800,16 +682,10 @@ class Inbox:
         """Return a copy of a row with these changes, and with its ``updated_at`` and ``ttl`` renewed."""
         now = self._runtime.now() if at is None else at
         ttl = NEVER if row.ttl == NEVER else self._expiry(now)
-        return dataclasses.replace(row, updated_at=now, ttl=ttl, **changes)  # type: ignore[arg-type]
+        return replace(row, updated_at=now, ttl=ttl, **changes)  # type: ignore[arg-type]
 
     def _expiry(self, now: float) -> int:
         return int(now) + self.ttl_seconds
-
-
-def _guard(row: InboxRow, state: InboxState, *, with_lease: bool = False) -> Guard:
-    """Require the stored row to be in ``state``, and to have the same owner token and position as ``row``."""
-    lease_until = row.lease_until if with_lease else None
-    return Guard(owner=row.owner, state=state, lease_until=lease_until, fingerprint=row.fingerprint or None)
 
 
 def _is(row: InboxRow | None, owner: str, state: str) -> bool:
@@ -817,9 +693,5 @@ def _is(row: InboxRow | None, owner: str, state: str) -> bool:
 
 
 def _attempt_of(row: InboxRow) -> str:
-    """Return the random token that identifies the attempt that leased an inbox row.
-
-    The token is in the ``owner`` field. A resumable load appends its progress to that field, as in ``<token>/1/500``,
-    so any such suffix is removed.
-    """
+    """Return the token of the attempt that leased a row, without the position that a load appends to it."""
     return row.owner.partition("/")[0]

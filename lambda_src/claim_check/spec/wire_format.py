@@ -44,6 +44,9 @@ FIRST_MESSAGE_ID: Final = "firstMessageId"
 DECODED: Final = "decoded"
 """The field of `ATTRIBUTE_DEAD_LETTERED` that holds the output of the consumer's decoder. See `foreign.reading`."""
 
+DROPPED_VALUES: Final = "droppedValues"
+"""The field of `ATTRIBUTE_DEAD_LETTERED` or `ATTRIBUTE_REDRIVE` that holds the attributes that made room for it."""
+
 REDRIVE_ROUND: Final = "round"
 """The field of `ATTRIBUTE_REDRIVE` that counts how often the message has been redriven, including this time."""
 

@@ -1,6 +1,6 @@
 """The PostgreSQL inbox and outbox, which write in the same transaction as a handler.
 
-This package requires ``psycopg``, and the tables that ``claim-check db migrate`` creates.
+Start with `inbox` and `transaction`. They need ``psycopg``, and the tables that ``claim-check db migrate`` creates.
 """
 
 try:

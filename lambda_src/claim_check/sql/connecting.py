@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
-from collections.abc import Callable
-from functools import lru_cache, partial
+import re
+from collections.abc import Callable, Mapping
+from functools import cache, lru_cache, partial
+from pathlib import Path
 from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.httpsession import get_cert_path
+from psycopg import conninfo, pq
 
 from claim_check.aws.failures import code_of
 from claim_check.aws.session import Clients, shared
+from claim_check.spec.domains import COMMERCIAL_DOMAIN, SOVEREIGN_DOMAIN
 from claim_check.sql import Connection, Database
 from claim_check.sql.database import DEFAULT_PORT, RDS_PROXY_HOST, Address, OwnDatabase
-from claim_check.sql.tls import verification
 from claim_check.sql.url import DatabaseUrl, parse_url
 
 _OPTIONS: Final[dict[str, Any]] = {
@@ -111,8 +115,6 @@ def _connect(url: DatabaseUrl, clients: Clients | None = None) -> Connection:
 
 def _password_for(options: dict[str, Any]) -> dict[str, str]:
     """Return the password that libpq would use, which it looks up before the invalid ``sslmode`` stops it."""
-    from psycopg import conninfo, pq  # `claim_check.sql` must load first, to explain a missing psycopg
-
     libpq_options = {name: value for name, value in options.items() if name != "autocommit"}
     unconnected = pq.PGconn.connect_start(conninfo.make_conninfo(**libpq_options | {"sslmode": "invalid"}).encode())
     password = unconnected.password.decode()
@@ -163,10 +165,7 @@ def _read_secret(arn: str, clients: Clients) -> dict[str, Any]:
 
 
 def _lacking_in_secret(url: DatabaseUrl, options: dict[str, Any]) -> str | None:
-    """Describe the required keys that are missing from both the secret and the URL.
-
-    Return None if no key is missing, or if the URL doesn't name a secret.
-    """
+    """Describe the required keys that are missing from both the secret and the URL, if there are any."""
     if url.auth in {None, "iam", "dsql"}:
         return None
     keys = [_FROM_SECRET[name] for name in ("host", "user", "password") if name not in options]
@@ -175,3 +174,45 @@ def _lacking_in_secret(url: DatabaseUrl, options: dict[str, Any]) -> str | None:
 
 def _names_a_server(options: dict[str, Any]) -> bool:
     return bool(options.keys() & {"host", "hostaddr", "service"} or os.environ.keys() & _HOST_VARIABLES)
+
+
+# --- TLS -------------------------------------------------------------------------------------------------------------
+
+BUNDLE: Final = Path(__file__).with_name("rds_authorities.pem")
+
+_RDS_HOST: Final = re.compile(rf"\.(?P<region>[\w-]+)\.rds\.{COMMERCIAL_DOMAIN}$|\.rds\..*{SOVEREIGN_DOMAIN}$")
+"""Only a commercial host has a ``region``, because the bundle can't verify another partition's "global" endpoint."""
+_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----([^-]+)")
+_AUTHORITY_NAME: Final = re.compile(rb"Amazon RDS ([\w-]+) Root CA")
+
+
+def verification(options: Mapping[str, Any]) -> dict[str, str]:
+    """Return the libpq options that verify an RDS, Aurora, or RDS Proxy server. Other servers get no options.
+
+    RDS uses private certificate authorities (CAs), which AWS documents as available only in Lambda's Node.js runtimes.
+    The library therefore bundles them. A secret can point to any server, so the host name decides whether they're used.
+
+    If ``sslmode`` is unset or ``require``, it becomes ``verify-full``. Other modes, and the user's own CA bundle, are
+    kept. In a Region that the bundle lacks, libpq needs the user's own bundle, and refuses to connect without one.
+    """
+    given_hosts = str(options.get("host") or os.environ.get("PGHOST", "")).split(",")
+    hosts = [host.removesuffix(".") for host in given_hosts]
+    matches = [match for host in hosts if (match := _RDS_HOST.search(host.lower()))]
+    mode = options.get("sslmode") or os.environ.get("PGSSLMODE") or "require"
+    if len(matches) < len(hosts) or mode not in {"require", "verify-ca", "verify-full"}:
+        return {}
+    verifying = {"sslmode": "verify-full" if mode == "require" else mode}
+    if hosts != given_hosts:  # libpq ignores case when it compares a host with a certificate, but not a final dot
+        verifying["host"] = ",".join(hosts)
+    has_own_bundle = options.get("sslrootcert") or os.environ.get("PGSSLROOTCERT")
+    if not has_own_bundle and all(match["region"] in _regions() for match in matches):
+        verifying["sslrootcert"] = str(BUNDLE)
+    return verifying
+
+
+@cache
+def _regions() -> frozenset[str]:
+    """Return the Regions whose CAs are in the bundle, plus "global", which Aurora global database endpoints use."""
+    certificates = _CERTIFICATE.findall(BUNDLE.read_text(encoding="ascii"))
+    decoded = b"".join(map(base64.b64decode, certificates))
+    return frozenset({"global", *(name.decode() for name in _AUTHORITY_NAME.findall(decoded))})

@@ -35,13 +35,8 @@ _FIX: Final = (
 def build(connection: Connection, definitions: Mapping[str, str], *, seconds: float) -> None:
     """Build the missing indexes, one process at a time. An interrupted build starts over.
 
-    Args:
-        connection: A connection with no open transaction.
-        definitions: Maps each index's name to the part of its ``CREATE INDEX`` statement that starts with ``ON``.
-        seconds: The time limit, which can be infinite.
-
-    Raises:
-        Unavailable: The time limit or a server timeout stopped the build.
+    ``definitions`` maps each index's name to the part of its ``CREATE INDEX`` statement that starts with ``ON``. The
+    connection must have no open transaction. Raise `Unavailable` after ``seconds``, or a server timeout.
     """
     ends = time.monotonic() + seconds
     while _missing(connection, definitions):

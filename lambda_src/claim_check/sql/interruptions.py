@@ -35,10 +35,7 @@ class Interruptions:
     """
 
     def __init__(self, connection: Connection, *, can_repeat: bool) -> None:
-        """Start tracking the conflicts and outages of one transaction on ``connection``.
-
-        Conflicts, such as deadlocks, are recorded only if the library can retry the transaction (``can_repeat``).
-        """
+        """Conflicts, such as deadlocks, are recorded only if the library can retry the transaction (``can_repeat``)."""
         self.lock_seconds = math.inf
         self.has_given_way = False
         self.has_lost_server = False
@@ -96,9 +93,5 @@ def error_for(cause: psycopg.Error) -> ConsumeError:
 
 
 def is_conflict_or_timeout(error: psycopg.Error) -> bool:
-    """Return whether an error is a serialization failure, a deadlock, or a statement or transaction timeout.
-
-    These errors can occur on a healthy connection. As with an outage, the caller uses `error_for` to convert them from
-    psycopg errors into `ConsumeError` subclasses.
-    """
+    """Return whether `error_for` applies to an error, even on a healthy connection."""
     return error.sqlstate in CONFLICTS or error.sqlstate in _OVERDUE

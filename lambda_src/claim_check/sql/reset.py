@@ -68,18 +68,10 @@ _by_connection: Final[WeakKeyDictionary[Connection, _Statements]] = WeakKeyDicti
 
 
 class Reset:
-    """Clears a PostgreSQL session's state, such as changed settings, before the connection is reused.
-
-    An instance tracks the statements of one handler or one ``outbox.transaction()`` block. If a statement may have
-    changed the session, the session gets a thorough reset. Otherwise, it gets a lighter reset or none.
-    """
+    """Tracks the statements of one transaction, to choose how thoroughly its session is reset."""
 
     def __init__(self, connection: Connection, database: Database) -> None:
-        """Choose the SQL statements that will reset the connection's session after the transaction.
-
-        The first time a connection is used, this may query its settings, so that a reset can restore them.
-        ``connection`` must have no open transaction.
-        """
+        """On a connection's first use, this may query its settings, so it must have no open transaction."""
         if connection not in _by_connection:
             is_restricted = database.dsql or is_rds_proxy(connection)
             statements = _FOR_SHARED_SESSION if is_restricted else _ask(connection)
@@ -100,10 +92,7 @@ class Reset:
         self._must_read_search_path = self.is_session_shared and not database.dsql
 
     def begin(self, statements: str) -> None:
-        """Run the statements that begin a transaction.
-
-        If the session is shared through a proxy, the first call also reads its ``search_path``.
-        """
+        """Run the statements that begin a transaction. Behind a proxy, the first call also reads ``search_path``."""
         if not self._must_read_search_path:
             self._connection.execute(statements.encode(), prepare=False)
             return
@@ -136,11 +125,7 @@ class Reset:
         self._harmless_texts += 1
 
     def note_statement(self) -> None:
-        """Count an executed statement, whichever cursor runs it.
-
-        If this count exceeds the number of statements known to be harmless, the database session gets a thorough
-        reset.
-        """
+        """Count an executed statement, whichever cursor runs it."""
         self._executed += 1
 
     @property
@@ -149,10 +134,7 @@ class Reset:
         return bool(self._due())
 
     def send(self) -> None:
-        """Queue the SQL statements that reset the database session.
-
-        The connection must be in psycopg's pipeline mode. Call `note_done` once the statements have succeeded.
-        """
+        """Queue the reset in psycopg's pipeline mode. Call `note_done` once it has succeeded."""
         for statement in self._due():
             self.has_lost_settings = not self._is_own
             self._connection.execute(statement)
@@ -170,13 +152,7 @@ class Reset:
 
 
 def _ask(connection: Connection) -> _Statements:
-    """Query a new connection's settings, and build the SQL that restores them after each transaction.
-
-    Settings that were made while connecting therefore survive a session reset.
-
-    If a proxy is detected or the settings can't be read, return `_FOR_SHARED_SESSION` instead. That fallback runs
-    ``DISCARD ALL``, and only after a transaction that may have changed the session.
-    """
+    """Build the SQL that restores a new connection's settings. A proxy or a denial gets `_FOR_SHARED_SESSION`."""
     process, user, role = row_cursor(connection).execute(_IDENTITY).fetchall()[0]
     if process != connection.info.backend_pid:  # a proxy reports a made-up process ID
         return _FOR_SHARED_SESSION

@@ -24,10 +24,12 @@ _MAX_SECONDS: Final = 86_400
 
 
 def try_lock(database: Database, consumer: str, seconds: float) -> Unlock | None:
-    """Take a consumer's lock, and return a function that releases it. Return None if another process holds it.
+    """Take a consumer's lock for `claim_check.sharing.turns`, and return its release, or None if it's held elsewhere.
 
-    The server releases the lock after ``seconds``, so that a hung or frozen process can't keep it. If the database
-    fails, the turn goes ahead without the lock.
+    The lock is held by a transaction of its own, which also works behind a proxy. In the handler's transaction, it
+    would fix the snapshot too early for ``SET TRANSACTION`` and ``LOCK TABLE``. The server releases it after
+    ``seconds``, so that a hung or frozen process can't keep it. If the database fails, the turn goes ahead without the
+    lock.
     """
     statements = (
         "BEGIN ISOLATION LEVEL READ COMMITTED; "

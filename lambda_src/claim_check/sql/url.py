@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
+from psycopg.conninfo import conninfo_to_dict
+
 from claim_check.errors import InvalidSetting
 from claim_check.sql import Connection
 
@@ -38,11 +40,7 @@ class DatabaseUrl:
 
 
 def parse_url(url: str) -> DatabaseUrl:
-    """Parse a PostgreSQL URL.
-
-    Raises:
-        InvalidSetting: The URL is malformed.
-    """
+    """Parse a PostgreSQL URL. Raise `InvalidSetting` if it's malformed."""
     address = _with_libpq_scheme(url.strip())
     address, auth = _take_option(address, "auth")
     address, default_dbname = _take_option(address, "default_dbname")
@@ -70,8 +68,6 @@ def _take_option(url: str, name: str) -> tuple[str, str | None]:
 
 
 def _libpq_options(url: str) -> dict[str, Any]:
-    from psycopg.conninfo import conninfo_to_dict  # `claim_check.sql` must load first, to explain a missing psycopg
-
     try:
         authority = urlsplit(url).netloc
     except ValueError:

@@ -1,1 +1,1 @@
-"""Lets an application look up the state of an event that it has published."""
+"""Lets an application look up the state of an event that it has published. Start with `reader.EventStates`."""

@@ -4,10 +4,20 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.drops.adoption import History, event_to_adopt, history_of
-from claim_check.drops.file_rows import KnownFile, adopt, as_upload, needs_adoption, read_files, row_key, with_id
-from claim_check.drops.notifications import claim_of, event_of
+from claim_check.drops.file_rows import (
+    History,
+    KnownFile,
+    adopt,
+    as_upload,
+    event_to_adopt,
+    history_of,
+    needs_adoption,
+    read_files,
+    row_key,
+    with_id,
+)
 from claim_check.inbox.rows import NEVER, REPLACING, replaced_key
+from claim_check.messages.dropped_files import claim_of, event_of
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from tests.support.drop_world import DROPS, locations
 from tests.support.harness import CONSUMER, Fakes

@@ -9,7 +9,6 @@ from botocore.exceptions import ClientError
 from claim_check import ForeignMessages, PermanentError, Router
 from claim_check.aws.s3 import _put_error
 from claim_check.errors import InvalidSetting, PublishError
-from claim_check.inbox import message_of
 from claim_check.settings import ConsumerSettings, DropLocation
 from tests.support.drop_world import DROPS, FILES, DropWorld, keep_file, notification, through_event_bridge
 from tests.support.foreign_world import notification as through_sns
@@ -38,7 +37,7 @@ def test_every_notification_format_for_a_file_gives_the_same_event(world, key, v
     record = world.drop(key)
     world.receive(notification(record))
     others = [notification(record), through_event_bridge(record, key), through_sns(notification(record))]
-    world.receive(*others, message_of(only_row(world)))
+    world.receive(*others, only_row(world).kept_message.rebuilt_body)
     assert (world.loaded(), world.reasons(), world.telemetry.counts["Duplicate"]) == ([(key, CONTENT)], [], 4)
     assert "acme/" not in str(world.telemetry.lines)
 
@@ -66,7 +65,7 @@ def test_a_rerun_reads_the_same_version_again(world):
     world.drop(KEY, b"newer")
     row = only_row(world)
     world.inbox().rerun(row)
-    world.receive(message_of(row))
+    world.receive(row.kept_message.rebuilt_body)
     assert world.loaded() == [(KEY, CONTENT)] * 2
 
 
@@ -135,7 +134,7 @@ def test_a_notification_without_an_etag_or_size_is_rejected(world, field):
 
 def test_a_forged_envelope_cannot_reload_an_uploaded_file_under_another_tenant_and_key(world):
     world.receive(notification(world.drop(KEY)))
-    forged = json.loads(message_of(only_row(world))) | {"tenantId": "globex", "idempotencyKey": "again"}
+    forged = json.loads(only_row(world).kept_message.rebuilt_body) | {"tenantId": "globex", "idempotencyKey": "again"}
     world.receive(json.dumps(forged))
     assert (len(world.loaded()), world.reasons()) == (1, [])
     foreign = ForeignMessages(buckets=(DROPS,), any_tenant=True)

@@ -7,8 +7,8 @@ import pytest
 
 from claim_check import AccessDenied, RetryLater, Unavailable
 from claim_check.drops.repeated_uploads import PLACEHOLDER_SECONDS
-from claim_check.inbox import Inbox, message_of
-from claim_check.inbox.rows import NEVER, is_replaced_record
+from claim_check.inbox import Inbox
+from claim_check.inbox.rows import NEVER
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.spec import tables
 from claim_check.spec.limits import DAY_SECONDS
@@ -32,7 +32,7 @@ def world(request, tmp_path):
 
 
 def event_row(world):
-    (row,) = [row for row in world.table.rows.values() if row.tenant_id and not is_replaced_record(row)]
+    (row,) = [row for row in world.table.rows.values() if row.tenant_id and not row.is_marker]
     return row
 
 
@@ -491,7 +491,7 @@ def test_a_rerun_loads_a_file_again_even_when_uploads_are_deduplicated_by_name(w
     world.upload(b"a")
     row = event_row(world)
     world.inbox().rerun(row)
-    world.notify(message_of(row))
+    world.notify(row.kept_message.rebuilt_body)
     assert contents(world) == [b"a", b"a"]
 
 

@@ -5,12 +5,19 @@ from __future__ import annotations
 import io
 from collections.abc import Callable, Iterator
 from typing import Any
+from unittest.mock import Mock
 
 import boto3
 import pytest
 from botocore.awsrequest import AWSResponse
 from botocore.compat import HTTPHeaders
-from botocore.exceptions import ConnectTimeoutError, EndpointConnectionError, NoCredentialsError, ReadTimeoutError
+from botocore.exceptions import (
+    ConnectTimeoutError,
+    EndpointConnectionError,
+    NoCredentialsError,
+    ParamValidationError,
+    ReadTimeoutError,
+)
 from botocore.stub import ANY, Stubber
 from urllib3 import HTTPResponse
 
@@ -241,12 +248,12 @@ def test_missing_credentials_raise_unavailable(
         CALLS[call](inbox)
 
 
-def test_a_handler_write_that_fails_sdk_validation_raises_commit_failed(inbox: DynamoDbInbox) -> None:
-    """Repeating it cannot help, and no other message is to blame."""
-    names: Any = {"#a": 7}
-    wrong = TableWrite(action="Delete", table="documents", key={"pk": "a"}, condition="#a = #a", names=names)
+def test_a_handler_write_that_fails_sdk_validation_raises_commit_failed() -> None:
+    """Only a user's own client validates. Repeating the write cannot help, and no other message is to blame."""
+    client = Mock(**{"transact_write_items.side_effect": ParamValidationError(report="wrong type")})
+    wrong = TableWrite(action="Delete", table="documents", key={"pk": "a"})
     with pytest.raises(CommitFailed, match="ParamValidationError"):
-        inbox.complete(ROW, guard=GUARD, writes=[wrong], token="o-1")
+        DynamoDbInbox(client, "inbox").complete(ROW, guard=GUARD, writes=[wrong], token="o-1")
 
 
 def test_the_gate_is_one_update_that_returns_the_old_row(inbox: DynamoDbInbox, stub: Stubber) -> None:

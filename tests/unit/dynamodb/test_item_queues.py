@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from claim_check.dynamodb import item_queues
+from claim_check.dynamodb import client
 from claim_check.dynamodb.client import transact
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.ingest.ledger import LedgerRow
@@ -21,7 +21,7 @@ def send(request, *keys):
 
 @pytest.fixture
 def patient(monkeypatch):
-    monkeypatch.setattr(item_queues, "_MAX_WAIT_SECONDS", 10 * PATIENCE_SECONDS)
+    monkeypatch.setattr(client, "_MAX_WAIT_SECONDS", 10 * PATIENCE_SECONDS)
 
 
 @pytest.mark.usefixtures("patient")

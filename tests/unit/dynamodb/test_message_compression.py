@@ -14,9 +14,8 @@ from benchmarks.orders import order_json
 from claim_check.dynamodb import message_compression
 from claim_check.dynamodb.inbox import inbox_item, inbox_row
 from claim_check.dynamodb.items import item_size
-from claim_check.dynamodb.message_dictionary import DICTIONARY
-from claim_check.inbox import KEPT_MESSAGE_BYTES, SKIPPED, message_of
-from claim_check.inbox.kept_messages import why_not_kept
+from claim_check.dynamodb.message_compression import DICTIONARY
+from claim_check.inbox import KEPT_MESSAGE_BYTES, SKIPPED
 from claim_check.messages.envelope_codec import decode
 from tests.support.harness import Fakes
 
@@ -37,7 +36,7 @@ def test_a_one_kilobyte_order_compresses_into_one_write_unit(seed):
     item = inbox_item(row)
     assert item_size(item) <= 1024 < len(row.message)
     assert inbox_row(item) == row
-    assert decode(message_of(inbox_row(item))) == envelope
+    assert decode(inbox_row(item).kept_message.rebuilt_body) == envelope
 
 
 @pytest.mark.parametrize("payload,inline", [(order_json(5000, 0), False), (b'{"id":1}', True)], ids=["claim", "small"])
@@ -70,8 +69,8 @@ def test_reading_and_rewriting_an_inbox_row_leaves_a_corrupt_stored_message_unch
     item = inbox_item(ROW)
     item["message"] = damage(item["message"])
     row = inbox_row(item)
-    assert (row.state, message_of(row), inbox_item(row)["message"]) == ("COMPLETED", "", item["message"])
-    assert "cannot read" in why_not_kept(row)
+    assert (row.state, row.kept_message.rebuilt_body, inbox_item(row)["message"]) == ("COMPLETED", "", item["message"])
+    assert "cannot read" in row.kept_message.why_unreadable
 
 
 def test_the_format_of_stored_messages_never_changes():
@@ -90,4 +89,4 @@ def test_the_format_of_stored_messages_never_changes():
     ],
 )
 def test_why_not_kept_explains_why_a_row_has_no_message(changes, reason):
-    assert why_not_kept(replace(ROW, message=None, **changes)).startswith(reason)
+    assert replace(ROW, message=None, **changes).kept_message.why_unreadable.startswith(reason)

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from claim_check.dynamodb.items import item_size, value_size
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.dynamodb.writes import Condition, Table, TableWrite
+from claim_check.dynamodb.writes import Condition, Table, TableWrite, checked_write
 from claim_check.errors import (
     ErrorCode,
     PermanentError,
@@ -270,3 +270,9 @@ def test_append_accepts_a_list_of_models_and_a_model_that_iterates_like_a_list(t
     for elements in ([Step(state="paid")], Steps([Step(state="sent")])):
         tx.append(DOCUMENTS, {"pk": "a"}, "history", elements, most=9)
     assert tx.writes[0].values[":more"] == [{"state": "paid"}, {"state": "sent"}]
+
+
+@pytest.mark.parametrize("name", [None, "", object()])
+def test_a_table_without_a_name_is_refused_before_anything_is_sent(name):
+    with pytest.raises(TransactionLimit, match="table: its name is"):
+        checked_write("Put", Table(name, partition_key="pk"), {"pk": "a"}, None)

@@ -6,7 +6,6 @@ from dataclasses import replace
 import pytest
 
 from claim_check import InvalidSetting
-from claim_check.inbox import message_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.testing import run, run_exported
 from claim_check_ops.operations.dlq.export import export_message
@@ -163,7 +162,7 @@ def test_a_rerun_is_not_part_of_the_original_trace():
     world.settle()
     (row,) = world.table.rows.values()
     assert world.seen[0]["traceparent"] == "00-1"
-    assert "traceparent" not in message_of(row)
+    assert "traceparent" not in row.kept_message.rebuilt_body
 
 
 @pytest.mark.parametrize("attributes", [{}, {"region": "north"}, MORE | CLOUD_EVENT | {"raw": b"\xff"}])

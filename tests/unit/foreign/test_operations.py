@@ -8,7 +8,6 @@ import pytest
 
 from claim_check.dead_letters.archive import decode_archived, encode_archived
 from claim_check.foreign import Decoded
-from claim_check.inbox import message_of
 from claim_check_ops.operations.dlq import views
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.foreign_world import CONTENT, FOREIGN_BUCKET
@@ -56,7 +55,7 @@ def test_a_dead_letter_from_another_producer_can_be_listed_redriven_and_rerun(fo
 
     row = world.table.rows[message.inbox_key]
     world.inbox().rerun(row)
-    world.send_body(message_of(row))
+    world.send_body(row.kept_message.rebuilt_body)
     world.settle()
     assert world.payloads == [PAYLOADS.get(form, CONTENT)] * 2
 

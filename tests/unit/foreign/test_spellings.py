@@ -10,7 +10,6 @@ from enum import Enum
 import pytest
 
 from claim_check.foreign import Decoded, spellings
-from claim_check.inbox import message_of
 from tests.support.dlq_world import DlqWorld
 from tests.support.foreign_world import CONTENT, FOREIGN_BUCKET, text
 from tests.support.harness import TENANT
@@ -135,7 +134,7 @@ def test_a_gzipped_foreign_payload_is_verified_and_can_be_redriven_and_rerun(sai
     assert world.redrive_with(world.handle).outcomes() == {"completed": 1}
     (row,) = world.table.rows.values()
     world.inbox().rerun(row)
-    world.take(json.loads(message_of(row)))
+    world.take(json.loads(row.kept_message.rebuilt_body))
     assert world.payloads == [CONTENT] * 2
 
 
@@ -168,7 +167,7 @@ def test_a_claim_sent_as_a_json_string_is_fetched_and_gets_a_backward_compatible
     as_payload = hashlib.sha256(json.dumps(QUOTED["data"]).encode()).hexdigest()
     assert (row.tenant_id, row.fingerprint) == (TENANT, f"{as_payload}:Billed:1")
     world.inbox().rerun(row)
-    assert world.take(json.loads(message_of(row))) == []
+    assert world.take(json.loads(row.kept_message.rebuilt_body)) == []
     assert world.payloads == [CONTENT] * 2
 
 

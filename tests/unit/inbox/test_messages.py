@@ -7,18 +7,16 @@ from random import Random
 import pytest
 
 from claim_check.errors import Conflict, ErrorCode, InvalidEnvelope
-from claim_check.inbox import UNLIMITED_ATTEMPTS, Inbox, Lease, Position, message_of
-from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, kept_message
-from claim_check.inbox.message_copies import COPY_BYTES, TOO_LARGE, copy_in, encode_copy
+from claim_check.inbox import UNLIMITED_ATTEMPTS, Inbox, Lease, Position
+from claim_check.inbox.kept_messages import COPY_BYTES, KEPT_MESSAGE_BYTES, TOO_LARGE, encode_copy, shorten
 from claim_check.inbox.rows import ERASED, PAUSED, SKIPPED, WITHDRAWN
 from claim_check.messages.delivery import Delivery, MessageAttribute
 from claim_check.messages.envelope_codec import decode, encode, to_document
 from claim_check.messages.payload_kinds import UnverifiedClaim
-from claim_check.messages.replacement import REPLACEMENT
 from claim_check.spec import tables
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.object_keys import id_hash
-from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE, ATTRIBUTE_TENANT_ID
+from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE, ATTRIBUTE_TENANT_ID, REPLACEMENT
 from claim_check.testing.clock import START
 from tests.support.harness import CONSUMER, TTL_SECONDS
 from tests.support.inbox_rows import row_of
@@ -57,7 +55,7 @@ def unverified(envelope):
 
 def completed(world, envelope, delivery):
     row = world.inbox().gate(envelope, delivery or delivery_of(envelope), lease_seconds=30).row
-    return replace(row, message=kept_message(envelope, row, delivery))
+    return replace(row, message=shorten(envelope, row.kept_message, delivery))
 
 
 @pytest.mark.parametrize("has_delivery", [False, True])
@@ -65,27 +63,29 @@ def test_an_envelope_can_be_rebuilt_from_its_compact_form_in_the_inbox_row(world
     envelope = world.envelope(b"x" * 2 * KEPT_MESSAGE_BYTES)
     row = completed(world, envelope, delivery_of(envelope) if has_delivery else None)
     assert [value for value in (envelope.payload.key, envelope.event_type) if value in row.message] == []
-    assert decode(message_of(row)) == envelope
-    assert (message_of(row) != encode(envelope)) == has_delivery, "only then is it known that it had no attributes"
+    assert decode(row.kept_message.rebuilt_body) == envelope
+    assert (row.kept_message.rebuilt_body != encode(envelope)) == has_delivery, (
+        "only then is it known that it had no attributes"
+    )
 
 
 def test_a_message_saved_in_the_inbox_still_shows_that_its_payload_was_replaced(world):
     envelope = world.envelope()
     note = {REPLACEMENT: {"original": "place"}}
     delivery = delivery_of(envelope, body=json.dumps(to_document(envelope) | note, separators=(",", ":")))
-    assert json.loads(message_of(completed(world, envelope, delivery))).items() >= note.items()
+    assert json.loads(completed(world, envelope, delivery).kept_message.rebuilt_body).items() >= note.items()
 
 
 def test_small_message_attributes_are_saved_in_the_inbox_row(world):
     envelope = world.envelope()
     delivery = delivery_of(envelope, attributes=strings(note="for the rerun"))
-    assert "for the rerun" in message_of(completed(world, envelope, delivery))
+    assert "for the rerun" in completed(world, envelope, delivery).kept_message.rebuilt_body
 
 
 def test_attributes_that_do_not_fit_are_left_out(world):
     envelope = world.envelope()
     delivery = delivery_of(envelope, attributes=strings(note="x" * KEPT_MESSAGE_BYTES))
-    assert message_of(completed(world, envelope, delivery)) == encode(envelope)
+    assert completed(world, envelope, delivery).kept_message.rebuilt_body == encode(envelope)
 
 
 def test_a_completed_row_stores_its_message_only_if_it_fits_the_size_limit(world):
@@ -105,7 +105,7 @@ def test_no_message_is_stored_when_keep_messages_is_off(world):
 
 
 def copy_of(envelope, delivery):
-    return copy_in(row_of(message=encode_copy(envelope, delivery)))
+    return row_of(message=encode_copy(envelope, delivery)).kept_message.copy
 
 
 def test_a_stored_copy_round_trips_the_whole_delivery(world):
@@ -114,7 +114,7 @@ def test_a_stored_copy_round_trips_the_whole_delivery(world):
     delivery = delivery_of(envelope, attributes=attributes)
     copy = copy_of(envelope, delivery)
     assert (copy.delivery, copy.decoded) == (delivery, None)
-    assert copy_in(row_of(message=encode_copy(envelope, delivery).removeprefix("c1"))) is None
+    assert row_of(message=encode_copy(envelope, delivery).removeprefix("c1")).kept_message.copy is None
 
 
 def test_a_saved_third_party_message_includes_its_envelope_only_if_it_has_a_checksum(world):
@@ -145,7 +145,7 @@ def test_a_consumer_without_a_dlq_saves_the_message_in_the_inbox_before_a_retry(
         stored_row(world, envelope, "FAILED", **before)
     lease = blocking_inbox(world, keep_messages=keep_messages).gate(envelope, delivery_of(envelope), lease_seconds=30)
     assert lease.row == world.table.rows[lease.row.key]
-    assert (copy_in(lease.row) is not None) == has_copy
+    assert (lease.row.kept_message.copy is not None) == has_copy
 
 
 @pytest.mark.parametrize("code, has_copy", [("Bad", True), (PAUSED, False)])
@@ -153,7 +153,7 @@ def test_a_consumer_without_a_dlq_saves_the_message_in_the_inbox_when_the_first_
     envelope, inbox = world.envelope(), blocking_inbox(world)
     lease = inbox.gate(envelope, delivery_of(envelope), lease_seconds=30)
     inbox.fail(inbox.advance(lease, [], Position(1, 1, "d")), code=code, message=None, refund=False)
-    assert (copy_in(world.table.rows[lease.row.key]) is not None) == has_copy
+    assert (world.table.rows[lease.row.key].kept_message.copy is not None) == has_copy
 
 
 def test_a_failure_does_not_overwrite_the_message_already_saved_in_the_inbox_row(world):
@@ -191,8 +191,8 @@ def test_a_duplicate_message_is_saved_in_the_inbox_when_the_skipped_event_has_no
     outcomes = {
         "no write": world.faults.count("replace") == 0,
         "nothing": after.message is None and after != row,
-        "short form": bool(message_of(after)),
-        "copy": copy_in(after) is not None,
+        "short form": bool(after.kept_message.rebuilt_body),
+        "copy": after.kept_message.copy is not None,
     }
     assert [name for name, holds in outcomes.items() if holds] == [kept]
 
@@ -217,7 +217,7 @@ def test_the_inbox_row_of_a_rejected_message_is_updated_on_each_delivery(world):
     assert (row.state, row.attempts, row.last_code, row.last_message) == ("FAILED", 2, "Conflict", "why")
     assert (row.tenant_id, row.event_type, row.message_id) == (envelope.tenant_id, envelope.event_type, "event-1")
     assert (row.fingerprint, row.payload_bytes) == (id_hash("event-1"), envelope.payload.content_length)
-    assert (row.group_id, row.first_seen_at, copy_in(row).delivery.body) == ("g", START - 9, encode(envelope))
+    assert (row.group_id, row.first_seen_at, row.kept_message.copy.delivery.body) == ("g", START - 9, encode(envelope))
 
 
 def test_an_invalid_message_id_is_not_stored_in_the_inbox_row(world):
@@ -248,7 +248,7 @@ def test_the_tenant_comes_from_a_message_attribute_when_a_rejected_message_has_n
 def test_a_redelivered_skipped_message_is_saved_only_when_the_inbox_has_no_copy(world, before, keep_messages, writes):
     world.table.rows[KEY] = row_of("COMPLETED", key=KEY, **before)
     assert reject(world, keep_messages=keep_messages) is True
-    assert (world.faults.count("replace"), copy_in(world.table.rows[KEY]) is not None) == (writes, writes == 2)
+    assert (world.faults.count("replace"), world.table.rows[KEY].kept_message.copy is not None) == (writes, writes == 2)
 
 
 def test_a_rejection_row_written_by_a_newer_release_is_left_unchanged(world):

@@ -2,13 +2,12 @@
 
 from dataclasses import replace
 from functools import partial
+from operator import attrgetter
 
 import pytest
 
-from claim_check.inbox import Position, rows
-from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, message_of, why_not_kept
-from claim_check.inbox.message_copies import TOO_LARGE, copy_in
-from claim_check.inbox.rejections import is_settled
+from claim_check.inbox import Position, Status, rows
+from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, TOO_LARGE
 from claim_check.spec import tables
 from tests.support.inbox_rows import NOW, row_of
 
@@ -18,30 +17,31 @@ is_overdue = partial(rows.is_overdue, now=NOW)
 is_stuck = partial(rows.is_stuck, now=NOW, after_seconds=100)
 
 QUESTIONS = [
-    (rows.can_be_rerun, row_of("COMPLETED"), [{"state": "FAILED"}]),
-    (rows.can_be_rerun, row_of("FAILED", last_code=rows.RERUN), [{"state": "IN_PROGRESS"}, NO_CODE]),
-    (rows.was_skipped, row_of("COMPLETED", last_code=rows.SKIPPED), [NO_CODE]),
+    (attrgetter("can_be_rerun"), row_of("COMPLETED"), [{"state": "FAILED"}]),
+    (attrgetter("can_be_rerun"), row_of("FAILED", last_code=rows.RERUN), [{"state": "IN_PROGRESS"}, NO_CODE]),
+    (attrgetter("was_skipped"), row_of("COMPLETED", last_code=rows.SKIPPED), [NO_CODE]),
     (
-        rows.was_skipped,
+        attrgetter("was_skipped"),
         row_of("FAILED", last_code=rows.RERUN, last_message=rows.REOPENED_AFTER_SKIP),
         [NO_CODE, {"last_message": rows.REOPENED}],
     ),
-    (rows.is_erased, row_of("COMPLETED", last_code=rows.ERASED), [{"state": "FAILED"}, NO_CODE]),
-    (rows.is_withdrawn, row_of("COMPLETED", last_code=rows.WITHDRAWN), [{"state": "FAILED"}, NO_CODE]),
-    (rows.is_paused, row_of("FAILED", last_code=rows.PAUSED), [{"state": "IN_PROGRESS"}, NO_CODE]),
-    (rows.awaits_replacement, row_of("DEAD_LETTERED", owner="replacing-1"), [{"state": "FAILED"}, {"owner": "1"}]),
-    (rows.is_replaced_record, row_of("COMPLETED", owner=rows.REPLACING), [{"state": "FAILED"}, {"owner": "1"}]),
-    (rows.linked_id, row_of("COMPLETED", owner=rows.REPLACING), [{"owner": "1"}]),
-    (rows.is_of_file, row_of(message_id="file-" + "a" * 32), [{"message_id": "file-1"}, {"message_id": None}]),
     (
-        rows.is_abandoned_load,
+        attrgetter("awaits_replacement"),
+        row_of("DEAD_LETTERED", owner="replacing-1"),
+        [{"state": "FAILED"}, {"owner": "1"}],
+    ),
+    (attrgetter("is_marker"), row_of("COMPLETED", owner=rows.REPLACING), [{"state": "FAILED"}, {"owner": "1"}]),
+    (attrgetter("linked_id"), row_of("COMPLETED", owner=rows.REPLACING), [{"owner": "1"}]),
+    (attrgetter("is_of_file"), row_of(message_id="file-" + "a" * 32), [{"message_id": "file-1"}, {"message_id": None}]),
+    (
+        attrgetter("is_abandoned_load"),
         row_of("DEAD_LETTERED", last_code=rows.DELETED, fingerprint="f@1/5"),
         [{"state": "IN_PROGRESS"}, NO_CODE, {"fingerprint": "f"}],
     ),
     (is_overdue, row_of(lease_until=NOW), [{"state": "FAILED"}, {"lease_until": NOW + 1}]),
     (is_stuck, row_of(lease_until=NOW - 101), [{"state": "DEAD_LETTERED"}, {"lease_until": NOW - 100}]),
     (is_stuck, row_of("FAILED", updated_at=NOW - 101), [{"updated_at": NOW, "lease_until": 0}]),
-    (is_settled, row_of("COMPLETED"), [{"state": "FAILED"}, {"last_code": rows.WITHDRAWN}]),
+    (attrgetter("is_settled"), row_of("COMPLETED"), [{"state": "FAILED"}, {"last_code": rows.WITHDRAWN}]),
 ]
 
 
@@ -49,6 +49,48 @@ QUESTIONS = [
 def test_inbox_row_status_checks_accept_a_matching_row_and_reject_near_misses(question, row, misses):
     assert question(row)
     assert [miss for miss in misses if question(replace(row, **miss))] == []
+
+
+STATUSES = {
+    "IN_PROGRESS": {None: Status.RUNNING},
+    "FAILED": {None: Status.FAILED, "Waiting": Status.WAITING, "Paused": Status.PAUSED, "Rerun": Status.REOPENED},
+    "DEAD_LETTERING": {None: Status.DEAD_LETTERING},
+    "DEAD_LETTERED": {None: Status.DEAD_LETTERED, "Deleted": Status.DELETED},
+    "COMPLETED": {
+        None: Status.PROCESSED,
+        "Skipped": Status.SKIPPED,
+        "Erased": Status.ERASED,
+        "Withdrawn": Status.WITHDRAWN,
+    },
+    "SUSPENDED": {None: Status.UNKNOWN},
+}
+
+
+@pytest.mark.parametrize("state", STATUSES)
+def test_a_code_is_a_status_only_in_its_own_state_because_a_handlers_error_can_have_any_code(state):
+    codes = {"Other", *(code for statuses in STATUSES.values() for code in statuses)}
+    expected = dict.fromkeys(codes, STATUSES[state][None]) | STATUSES[state]
+    assert {code: row_of(state, last_code=code).status for code in codes} == expected
+
+
+@pytest.mark.parametrize(
+    "code, outcome, is_failing",
+    [
+        (None, None, False),
+        ("Paused", Status.PAUSED, False),
+        ("Waiting", Status.WAITING, True),
+        ("Rerun", Status.REOPENED, True),
+        ("Skipped", Status.FAILED, True),
+    ],
+)
+def test_a_running_attempt_knows_how_the_last_one_ended(code, outcome, is_failing):
+    row = row_of("IN_PROGRESS", last_code=code)
+    assert (row.last_outcome, row.failing_since) == (outcome, row.first_seen_at if is_failing else None)
+
+
+def test_an_operators_note_is_shown_but_is_not_an_error():
+    row = row_of("COMPLETED", last_code=rows.SKIPPED, last_message="a test order")
+    assert (row.last_error, row.display) == (None, ("COMPLETED", "SKIPPED", "Skipped", "a test order"))
 
 
 @pytest.mark.parametrize("position, stored", [(Position(1, 5), "f@1/5"), (Position(2, 7, "d"), "f~d@2/7")])
@@ -59,10 +101,10 @@ def test_the_load_position_is_stored_as_a_suffix_of_the_fingerprint(position, st
 
 def test_the_inbox_key_of_an_event_can_be_derived_from_the_row_of_its_rejected_message():
     rejection = row_of(key=REJECTION_KEY)
-    assert rows.event_key(rejection) == f"documents#t-1#{rejection.fingerprint}"
+    assert rejection.event_key == f"documents#t-1#{rejection.fingerprint}"
     for changes in ({"key": "documents#t-1#own"}, {"tenant_id": None}, {"fingerprint": ""}):
         row = replace(rejection, **changes)
-        assert rows.event_key(row) == row.key
+        assert row.event_key == row.key
 
 
 @pytest.mark.parametrize(
@@ -73,12 +115,12 @@ def test_the_inbox_key_of_an_event_can_be_derived_from_the_row_of_its_rejected_m
         (row_of("IN_PROGRESS"), "HandlerCrashed"),
     ],
 )
-def test_last_reason_reports_an_unfinished_attempt_as_a_crash(row, code):
-    assert rows.last_reason(row)[0] == code
+def test_failure_reports_an_unfinished_attempt_as_a_crash(row, code):
+    assert row.failure.code == code
 
 
-def test_last_reason_returns_an_empty_string_for_a_missing_error_message():
-    assert rows.last_reason(row_of("FAILED", last_message=None)) == ("HandlerFailed", "")
+def test_failure_has_an_empty_string_for_a_missing_error_message():
+    assert row_of("FAILED", last_message=None).failure == ("HandlerFailed", "")
 
 
 @pytest.mark.parametrize(
@@ -95,6 +137,6 @@ def test_last_reason_returns_an_empty_string_for_a_missing_error_message():
 )
 def test_a_reason_is_given_when_an_inbox_row_has_no_saved_message(changes, reason):
     row = replace(row_of("COMPLETED", message=None), **changes)
-    assert (message_of(row), copy_in(row)) == ("", None)
-    assert reason in why_not_kept(row)
-    assert ("its consumer had" in why_not_kept(row)) == (reason == "its consumer had")
+    assert (row.kept_message.rebuilt_body, row.kept_message.copy) == ("", None)
+    assert reason in row.kept_message.why_unreadable
+    assert ("its consumer had" in row.kept_message.why_unreadable) == (reason == "its consumer had")

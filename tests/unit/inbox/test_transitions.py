@@ -12,8 +12,7 @@ import pytest
 
 from claim_check.errors import ErrorCode, InvalidPayload, LostLease, Unavailable, UnsupportedVersion, WorkerStopped
 from claim_check.inbox import HeldLease, Inbox, InboxRow, Lease, Position, Verdict
-from claim_check.inbox.kept_messages import kept_message, message_of
-from claim_check.inbox.message_copies import encode_copy
+from claim_check.inbox.kept_messages import encode_copy, shorten
 from claim_check.inbox.rows import (
     DELETED,
     ERASED,
@@ -462,11 +461,11 @@ def test_a_later_duplicate_extends_the_ttl_and_updates_the_payload_version(world
 def test_a_later_duplicate_renews_a_stored_message_whose_payload_is_binary(world):
     first = replace(world.envelope(), payload=inline_of(b"\xff", "application/octet-stream"))
     row = completed_row(world, first)
-    store(world, replace(row, message=kept_message(first, row)))
+    store(world, replace(row, message=shorten(first, row.kept_message)))
     world.clock.advance(DAY_SECONDS)
     later = replace(first, published_at=datetime.fromtimestamp(world.clock.now(), UTC))
     duplicate(world, later)
-    assert from_document(json.loads(message_of(world.table.rows[row.key])), binary=True) == later
+    assert from_document(json.loads(world.table.rows[row.key].kept_message.rebuilt_body), binary=True) == later
 
 
 def test_a_duplicate_delivery_does_not_update_the_inbox_row_when_no_time_has_passed(world):

@@ -18,7 +18,7 @@ import pytest
 
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.handler.message import Message
-from claim_check.inbox import Inbox, message_of
+from claim_check.inbox import Inbox
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
 from claim_check.payloads.objects import ListedObject
@@ -162,7 +162,7 @@ class History:
             row = self.random.choice(rows)
             if self.objects.content(BUCKET, row.payload_key or "") is not None:
                 one.inbox().rerun(row)
-                one.send_body(message_of(row))
+                one.send_body(row.kept_message.rebuilt_body)
                 SEEN["rerun"] += 1
 
     def wait(self) -> None:

@@ -8,7 +8,6 @@ import pytest
 
 from claim_check import testing
 from claim_check.errors import ErrorCode, PublishError
-from claim_check.inbox import message_of
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim
@@ -96,7 +95,7 @@ def test_the_inbox_copy_of_a_message_records_that_the_message_is_for_all_endpoin
     envelope = decode(json.dumps(json.loads(queued_by_0_2({ENDPOINT: "e-0"}, "{}")) | {"forAllEndpoints": True}))
     sent = deliveries.world.send(envelope)
     deliveries.settle()
-    assert json.loads(message_of(deliveries.world.row(sent)))["forAllEndpoints"] is True
+    assert json.loads(deliveries.world.row(sent).kept_message.rebuilt_body)["forAllEndpoints"] is True
 
 
 def test_an_endpoint_never_receives_an_event_type_that_it_does_not_subscribe_to(deliveries):
