@@ -8,7 +8,8 @@ import pytest
 
 from claim_check import Table, Transaction
 from claim_check.errors import InvalidSetting
-from claim_check.handler.frameworks import orms, powertools
+from claim_check.handler import contexts
+from claim_check.handler.frameworks import orms
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import PostgresOutbox
 from claim_check.testing import run
@@ -96,6 +97,6 @@ def test_a_child_that_exits_inside_the_with_block_does_not_roll_back_the_parent(
 
 def test_a_child_can_handle_a_message_while_the_parent_holds_framework_locks(database):
     url = url_with_empty_table(database)
-    with orms._lock.get(), powertools._installing.get():
+    with orms._lock.get(), contexts._installing.get():
         assert succeeds_in_child(lambda: run(lambda _, tx: insert(tx, 1), database=url))
     assert written(database) == [1]

@@ -19,7 +19,7 @@ from claim_check.payloads import source as payload_source
 from claim_check.payloads.objects import ObjectExists, ObjectStore, UploadedPart, UploadGone
 from claim_check.payloads.source import Section
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.retry import Retry
+from claim_check.runtime import Retry
 from claim_check.spec.limits import MIB
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.objects import InMemoryObjects

@@ -7,9 +7,9 @@ import pytest
 import sqlalchemy
 
 from claim_check import Event
-from claim_check.consume.leased_deadline import LeasedDeadline
+from claim_check.consume.timeouts import LeasedDeadline
 from claim_check.errors import Unavailable
-from claim_check.handler.repeats import Repeats
+from claim_check.handler.call_loop import CallLoop
 from claim_check.inbox import Lease
 from claim_check.sql import Database, PostgresInbox
 from claim_check.testing import InMemoryOutbox, run
@@ -91,7 +91,7 @@ def test_a_long_job_keeps_its_lease_while_it_is_repeated_after_a_conflict(databa
 @pytest.mark.usefixtures("url")
 def test_a_job_keeps_its_lease_while_it_waits_for_its_turn_between_repeats(database, monkeypatch):
     job = LongJob(database, conflicts={1: 20, 2: 20, 3: 20})
-    monkeypatch.setattr(Repeats, "take_turn", lambda _: job.spend(3 * LEASE_SECONDS))
+    monkeypatch.setattr(CallLoop, "take_turn", lambda _: job.spend(3 * LEASE_SECONDS))
     monkeypatch.setattr(f"{__name__}.JOB_SECONDS", 20)
     assert (job.run(), job.was_taken_over, written(database)) == (True, False, [4])
 

@@ -21,8 +21,7 @@ from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
-from claim_check.consume.failures import retried_after_backoff, seconds_until
-from claim_check.consume.outcomes import Outcome, Reading
+from claim_check.consume.outcomes import Outcome, Reading, retried_after_backoff, seconds_until
 from claim_check.drops.file_rows import (
     KnownFile,
     adopt,

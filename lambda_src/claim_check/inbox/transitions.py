@@ -43,8 +43,7 @@ from claim_check.inbox.rows import (
 )
 from claim_check.inbox.store import Guard, HandlerTransaction, InboxTable, Taken, WriteRefused
 from claim_check.messages.payload_kinds import ComparedClaim, Inline
-from claim_check.retry import Retry
-from claim_check.runtime import Runtime
+from claim_check.runtime import Retry, Runtime
 from claim_check.spec import tables
 from claim_check.spec.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS
 from claim_check.spec.stored_formats import former_dead_letter_key

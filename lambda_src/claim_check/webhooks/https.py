@@ -25,8 +25,7 @@ from urllib3.connection import HTTPSConnection
 from urllib3.util.ssl_ import is_ipaddress
 from urllib3.util.ssl_match_hostname import CertificateError
 
-from claim_check.errors import Unavailable
-from claim_check.retry_after import retry_after_seconds
+from claim_check.errors import Unavailable, retry_after_seconds
 from claim_check.webhooks.addresses import ForbiddenAddress, connect
 
 TIMEOUT_SECONDS: Final = 10.0

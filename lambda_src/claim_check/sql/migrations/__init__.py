@@ -22,8 +22,7 @@ from typing import Final
 import psycopg
 
 from claim_check.errors import InvalidSetting, ReadRefused
-from claim_check.retry import LONGEST_CALL_SECONDS, Retry
-from claim_check.runtime import Runtime
+from claim_check.runtime import LONGEST_CALL_SECONDS, Retry, Runtime
 from claim_check.sql import indexes
 from claim_check.sql.database import Connection, Database, failure
 
