@@ -2,37 +2,25 @@
 
 from __future__ import annotations
 
-import os
 import shlex
-from functools import cache, partial
-from itertools import accumulate
 from typing import Annotated
 
 import typer
 from rich.console import Console
 
-from claim_check.aws import wiring
-from claim_check.aws.s3 import S3ObjectStore
-from claim_check.aws.session import shared
-from claim_check.aws.sqs import SqsQueue
-from claim_check.errors import ReadRefused
-from claim_check.inbox import Inbox
-from claim_check.runtime import Runtime
-from claim_check.settings import ConsumerSettings, ProducerSettings
-from claim_check_ops.discovery.deployments import consumer_settings
-from claim_check_ops.discovery.former_retention import former_retention_of
-from claim_check_ops.discovery.inventory import DeploymentNotFound, current_inventory
-from claim_check_ops.discovery.producer_lookup import producer_output
-from claim_check_ops.operations.catch_up.findings import Findings
-from claim_check_ops.operations.catch_up.missed_files import CatchUp, File
+from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
+from claim_check_ops.discovery.catalog import discover
+from claim_check_ops.discovery.components import Consumer
+from claim_check_ops.operations.catch_up import findings
+from claim_check_ops.operations.catch_up.missed_files import File
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
-from claim_check_ops.shell.aws import get_queue
-from claim_check_ops.shell.options import Consumer, DryRun, Function, age_or_time, moment
+from claim_check_ops.shell.options import DryRun, age_or_time, moment
 from claim_check_ops.shell.signals import exit_on_sigterm
-from claim_check_ops.shell.terminal import counted
+from claim_check_ops.shell.text import iso
 
 
+@with_option_groups
 def catch_up(
     *,
     prefix: Annotated[str | None, typer.Option(help="Only files whose keys start with this prefix.")] = None,
@@ -52,8 +40,7 @@ def catch_up(
     ] = None,
     reveal: Annotated[bool, typer.Option("--reveal", help="Print each file's state, ID, and key.")] = False,
     dry_run: DryRun = True,
-    consumer: Consumer = None,
-    function: Function = None,
+    target: ConsumerTarget,
     as_json: terminal.AsJson = False,
 ) -> None:
     """Enqueue files in a `load_from` location that the consumer never received. Without --go, only count them.
@@ -88,69 +75,30 @@ def catch_up(
         key = prefix.removeprefix("s3://").partition("/")[2]
         fix = f"pass --prefix {shlex.quote(key)}" if key else "leave it out"
         raise typer.BadParameter(f"must be the start of a key, without s3://BUCKET/. Fix: {fix}", param_hint="--prefix")
-    findings = Findings()
     with (
         terminal.exit_codes(hint=". It is safe to run the command again."),
         exit_on_sigterm(),
         terminal.progress(Console(stderr=True), "") as progress,
     ):
-        settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
+        settings = discover().one(Consumer, target).settings
         name_account(settings.queue_url)
-        store = wiring.inbox_table(settings.inbox_table)
-        inbox = Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds)
-        run = CatchUp(
-            settings=settings,
-            s3=shared().s3,
-            inbox=store,
-            queue=SqsQueue(shared().sqs),
-            runtime=Runtime(),
-            objects=S3ObjectStore(shared().s3, _head_checksums=False),  # a checksum would need the bucket's KMS key
+        found = findings.catch_up(
+            settings,
             prefix=prefix or "",
-            after=since,
+            since=since,
             loading_since=loading_since,
-            queue_created_at=cache(partial(_created_at, settings.queue_url)),
-            former_retention=cache(partial(former_retention_of, settings)),
-            has_fair_queues=cache(partial(_has_fair_queues, settings)),
+            dry_run=dry_run,
+            on_file=_print_key if reveal else lambda _: None,
+            on_warning=terminal.warn,
+            on_progress=progress,
         )
-        for files in run.pages():
-            for file in files:
-                findings.add(file, run)
-                if reveal and file.is_counted:
-                    _print_key(file)
-            progress(f"Compared {counted(sum(findings.counts.values()), 'file')}")
-        if not dry_run and findings.has_work:  # a second pass, so that all warnings are printed first
-            for enqueued in accumulate(run.repair(inbox)):
-                progress(f"Enqueued {counted(enqueued, 'file')}")
-    if since is not None and since > run.runtime.now():
-        findings.warn(
-            "Warning: --since is in the future, so this says nothing about the files uploaded so far. "
-            "Fix: pass an earlier time; without an offset it is in UTC"
-        )
-    remembered_since = terminal.iso(run.remembered_since())
-    document = {"dryRun": dry_run, **findings.document(), "rememberedSince": remembered_since}
-    terminal.show(document, *findings.sentences(settings, remembered_since, dry_run=dry_run), as_json=as_json)
-    if findings.needs_attention:
+    terminal.show({"dryRun": dry_run, **found.document()}, *found.sentences(dry_run=dry_run), as_json=as_json)
+    if found.needs_attention:
         raise typer.Exit(terminal.FAILED)
-
-
-def _has_fair_queues(settings: ConsumerSettings) -> bool:
-    try:
-        variables = producer_output(current_inventory(), settings.service, settings.queue_url)
-    except DeploymentNotFound as error:  # permission to read the stack is optional
-        current_inventory().report_left_out(f"Warning: If the pipeline sets fair_queues, it's ignored. {error}")
-        return False
-    return variables.get(ProducerSettings.variable("fair_queues")) == "true"
-
-
-def _created_at(queue_url: str) -> float:
-    try:
-        return get_queue(shared().sqs, queue_url).created_at
-    except ReadRefused:  # this permission is optional
-        return 0.0
 
 
 def _print_key(file: File) -> None:
     line = f"{file.state:<11} {file.event.message_id}  s3://{file.claim.bucket}/{file.claim.key}"
     if not file.is_current:
-        line += f"  (version {file.claim.version_id}, {terminal.iso(file.written_at)})"
-    terminal.echo(line, err=True)
+        line += f"  (version {file.claim.version_id}, {iso(file.written_at)})"
+    terminal.warn(line)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 from itertools import chain
 from typing import Annotated
 
 import typer
 
-from claim_check_ops.discovery.deployments import database_url
-from claim_check_ops.discovery.inventory import current_inventory
+from claim_check_ops.cli.targets import DatabaseTarget, with_option_groups
+from claim_check_ops.discovery.catalog import discover
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.suggestions import suggest
 
@@ -24,18 +23,14 @@ DatabaseUrl = Annotated[
         "Default: the database that your deployed inboxes and outboxes use.",
     ),
 ]
-Component = Annotated[
-    str | None, typer.Option(help="Use the database of this consumer or outbox, such as Shop/orders.")
-]
-Function = Annotated[str | None, typer.Option(help="Use the database of this Lambda function.")]
 
 
 @app.command()
+@with_option_groups
 def migrate(
     *,
     database: DatabaseUrl = None,
-    component: Component = None,
-    function: Function = None,
+    target: DatabaseTarget,
     sql: Annotated[
         bool, typer.Option("--sql", help="Only print the SQL, for Alembic or Flyway. It is safe to apply twice.")
     ] = False,
@@ -57,13 +52,14 @@ def migrate(
                 terminal.echo(line)
         return
     with terminal.exit_codes():
-        url = database or database_url(current_inventory(), os.environ, function=function, component=component)
+        url = database or discover().database_url(target)
         version = migrations.migrate(postgres.database(url))
     terminal.echo(f"The tables are at version {version}.")
 
 
 @app.command()
-def status(*, database: DatabaseUrl = None, component: Component = None, function: Function = None) -> None:
+@with_option_groups
+def status(*, database: DatabaseUrl = None, target: DatabaseTarget) -> None:
     """Check whether a migration is pending, without changing anything.
 
     Exits with 0 if the tables are up to date, 1 if a migration is pending, and 2 on a database or usage error.
@@ -72,7 +68,7 @@ def status(*, database: DatabaseUrl = None, component: Component = None, functio
     from claim_check.sql import migrations
 
     with terminal.exit_codes(failed=terminal.WRONG_USE):
-        url = database or database_url(current_inventory(), os.environ, function=function, component=component)
+        url = database or discover().database_url(target)
         pending = migrations.is_pending(postgres.database(url))
     if pending:
         same_options = "" if database is None else " with the same options"

@@ -2,37 +2,21 @@
 
 from __future__ import annotations
 
-import os
 import shlex
-import time
-from contextlib import suppress
 from typing import Annotated
 
 import typer
-from botocore.exceptions import BotoCoreError, ClientError
 from rich.console import Console
 
-from claim_check.errors import ClaimCheckError, InvalidSetting
-from claim_check.spec.object_keys import is_name
-from claim_check_ops.discovery.deployments import every_function
-from claim_check_ops.discovery.inventory import (
-    DeployedFunction,
-    NoDeployment,
-    WorkersUnknown,
-    current_inventory,
-    unreadable,
-    why_unreadable,
-)
-from claim_check_ops.operations.erase.erasure import Erasure
-from claim_check_ops.operations.erase.others import owners_of
+from claim_check_ops.operations.erase.erasure import prepare
 from claim_check_ops.operations.erase.report import ErasureReport
-from claim_check_ops.operations.erase.senders import payloads_left
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.aws import expiry_as_aws_error, without_credentials
+from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.interruptions import interruption_text
 from claim_check_ops.shell.options import DryRun
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import camel_case
 
 
 def erase(
@@ -97,37 +81,20 @@ def erase(
     2 if the command can't start, and 130 if interrupted.
     """
     with terminal.exit_codes(failed=terminal.WRONG_USE):
-        if not is_name(tenant):
-            raise InvalidSetting(f"--tenant {tenant!r}: must be 1 to 128 letters, digits and . _ -")
         report = ErasureReport(tenant_id=tenant, dry_run=dry_run)
-        erasure = _prepare(report, identity or [], stack)
-        stores = list(erasure.stores())
-    with (
-        exit_on_sigterm(),
-        terminal.progress(Console(stderr=True), "") as show,
-        suppress(KeyboardInterrupt),  # after an interrupt, still report what was deleted
-    ):
-        for store, numbers in stores:
-            report.deleted[store] += 0
-            try:
-                with expiry_as_aws_error():
-                    for number in numbers:
-                        report.deleted[store] += number
-                        show(f"{store}: {report.deleted[store]}")
-            except (ClaimCheckError, ClientError, BotoCoreError) as error:
-                report.not_deleted.append(f"{store}: {type(error).__name__}: {without_credentials(str(error))}")
-        report.ended_at = terminal.iso(time.time())
-    if report.ended_at is not None:
-        report.unmatched_ids = erasure.ids_not_found()
-        _warn_of_unknown_ids(report.unmatched_ids)
-    report.not_deleted += payloads_left(report)
+        erasure = prepare(report, identity or [], stack)
+        name_account(*(consumer.queue_url for consumer in erasure.consumers))
+        stores = list(erasure.stores(on_scan=terminal.warn))
+    with exit_on_sigterm(), terminal.progress(Console(stderr=True), "") as show:
+        erasure.run(stores, on_progress=show)
+    _warn_of_unknown_ids(report.unmatched_ids)
     document = {name: value for name, value in vars(report).items() if name != "senders_objects"}
     objects = []
     if reveal:
         objects = [f"s3://{bucket}/{key}" for bucket, key in sorted(report.senders_objects)]
         document["senders_objects"] = objects
     terminal.show(
-        terminal.camel_case(document),
+        camel_case(document),
         terminal.table(None, ("location", ">to delete" if dry_run else ">deleted"), report.deleted.items()),
         *(f"Not deleted: {line}" for line in report.not_deleted),
         *objects,
@@ -140,82 +107,13 @@ def erase(
         raise typer.Exit(terminal.FAILED if report.ended_at else terminal.INTERRUPTED)
 
 
-def _prepare(report: ErasureReport, ids: list[str], stack: str | None) -> Erasure:
-    """Find the functions and workers whose data is to be erased, and report what the search couldn't cover."""
-    inventory = current_inventory()
-    own = every_function(inventory, os.environ, stack=stack)
-    if _is_from_shell(own):
-        report.not_reached.append(
-            "consumers, outboxes, archives, and webhook endpoints that your shell's CLAIM_CHECK_* variables don't "
-            "name. Fix: to search the whole account and Region, unset those variables and start with a dry run"
-        )
-    else:
-        report.not_deleted += _unknown_workers(stack)
-    nested = [] if stack is None else inventory.nested_stacks(stack)
-    report.not_reached += [f"nested stack {name}. Fix: run this command again with --stack {name}" for name in nested]
-    others = _left_out(own, stack)
-    inventory.report_updating_stacks()
-    try:
-        return Erasure(report, ids, own, other_functions=others)
-    except NoDeployment:
-        if not nested:
-            raise
-        raise NoDeployment(
-            f"Stack {stack} has no consumer. Fix: pass one of its nested stacks as --stack: {', '.join(nested)}"
-        ) from None
-
-
 def _warn_of_unknown_ids(ids: list[str]) -> None:
     for identity in ids:
-        terminal.echo(f"Nothing was found for --id {shlex.quote(identity)}", err=True)
+        terminal.warn(f"Nothing was found for --id {shlex.quote(identity)}")
     if ids:
-        terminal.echo(
+        terminal.warn(
             "Fix: if an event has its own idempotency key, pass that as --id. For an Extended Client's small message, "
             "the key is `message-` followed by its ID. For a dropped file, pass the event ID "
             f"that `{suggest('find --id FILE_NAME')}` shows. If an earlier run erased the event, there is nothing "
-            "left to do.",
-            err=True,
+            "left to do."
         )
-
-
-def _is_from_shell(own: list[DeployedFunction]) -> bool:
-    return any(function.deployed_name is None for function in own)
-
-
-def _unknown_workers(stack: str | None) -> list[str]:
-    """Return a warning for the report if the lookup of long-running workers fails.
-
-    The erasure may then miss the data of those workers.
-    """
-    try:
-        current_inventory().workers(stack)
-    except WorkersUnknown as error:
-        return [f"the data of workers, if there are any. {error}"]
-    return []
-
-
-def _left_out(own: list[DeployedFunction], stack: str | None) -> list[DeployedFunction] | None:
-    """Return the deployed Lambda functions and workers that are outside ``stack``.
-
-    Without ``stack``, return None, because the whole account is selected. The exception is when the settings come from
-    environment variables: the account isn't searched then, so the result is an empty list.
-    """
-    if stack is not None:
-        inventory = current_inventory()
-        buckets = set[str]().union(*owners_of(own).values())
-        inventory.reject_outdated(lambda other: any(map(other.mentions, buckets)))  # it may need the same payloads
-        return _other_stacks(own)
-    return [] if _is_from_shell(own) else None
-
-
-def _other_stacks(own: list[DeployedFunction]) -> list[DeployedFunction]:
-    """Return the functions and workers of other stacks, or raise if some can't be read."""
-    inventory = current_inventory()
-    stopped = "Nothing was deleted, because another stack may need the same payloads."
-    try:
-        others = [function for function in (*inventory.functions, *inventory.workers()) if function not in own]
-    except WorkersUnknown as error:
-        raise InvalidSetting(f"{stopped} {error}") from None
-    if unknown := unreadable(others):
-        raise InvalidSetting(f"{stopped} {why_unreadable(*unknown)}")
-    return others

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
@@ -13,14 +12,13 @@ import typer
 from rich.console import Console
 from rich.filesize import decimal
 
-from claim_check_ops.discovery.inventory import current_inventory
-from claim_check_ops.operations.events.loads import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
+from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
 from claim_check_ops.operations.find.search import MAX_ROWS, search
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.options import Consumer, Function, Tenants, Types, age_or_time
+from claim_check_ops.shell.options import Tenants, Types, age_or_time
 from claim_check_ops.shell.signals import exit_on_sigterm
-from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import counted, iso, wrapped_command
+from claim_check_ops.shell.terminal import wrapped_command
+from claim_check_ops.shell.text import camel_case, counted, iso
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -29,13 +27,9 @@ if TYPE_CHECKING:
 
 _COMMANDS_PER_STATE: Final = 3
 _GAP_KEYS: Final = ("kind", "place", "text", "count", "command")
-_RERUN_FIRST: Final = (
-    "To correct the file of an event that is no longer in the DLQ, first send the event again with `{}` "
-    "or, if the inbox has no copy, as the note beside its state says. Once it's "
-    "back in the DLQ, use `claim-check dlq replace`."
-)
 
 
+@with_option_groups
 def find(
     *,
     tenant: Tenants = None,
@@ -64,8 +58,7 @@ def find(
     max_rows: Annotated[
         int, typer.Option(min=1, help="Maximum number of rows to read from each table, or keys from each S3 prefix.")
     ] = MAX_ROWS,
-    consumer: Consumer = None,
-    function: Function = None,
+    target: ConsumerTarget,
     as_json: terminal.AsJson = False,
 ) -> None:
     """Find events in all consumers, outboxes, and dead-letter queues, including completed events.
@@ -104,15 +97,12 @@ def find(
         )
     with terminal.exit_codes(), exit_on_sigterm(), terminal.progress(Console(stderr=True), "") as progress:
         result = search(
-            current_inventory(),
-            os.environ,
+            target,
             tenants=tenant or (),
             ids=identity or (),
             types=event_type or (),
             since=since,
             before=before,
-            consumer=consumer,
-            function=function,
             max_rows=max_rows,
             on_progress=progress,
         )
@@ -135,7 +125,7 @@ def find(
 
 def _document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
     values = {name: value for name, value in asdict(event).items() if name != "once_per_name"}
-    return terminal.camel_case(values) | {
+    return camel_case(values) | {
         "time": iso(event.time),
         "firstSeenAt": iso(event.first_seen_at),
         "file": event.file if reveal else None,
@@ -192,27 +182,11 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool)
         yield "The search is incomplete: events may exist that are not listed. See below."
     if len(shown) < len(result.events):
         yield f"Showing {len(shown):,}, unfinished and recent ones first. To see more, raise --limit."
-    yield from partial_loads(result.events)
+    yield from result.partial_loads
     if not reveal and any(event.file for event in shown):
         yield "To see the names of files, add --reveal."
     if result.other_tenants:
         yield f"Check the spelling of the tenant. Known tenants include {', '.join(result.other_tenants)}."
-
-
-def partial_loads(events: Sequence[FoundEvent]) -> Iterator[str]:
-    """Yield advice for partly loaded events.
-
-    The advice depends on whether uploading the file again resumes the same event or starts a new event.
-    """
-    for by_name, warning, remedy in ((False, SENT_AGAIN, LOADED_TWICE), (True, OTHER_NAME, UPLOAD_AGAIN)):
-        if partial := [event for event in events if event.committed_items and event.once_per_name == by_name]:
-            is_in_dlq = any(event.state == "DEAD_LETTERED" and not event.has_left_dlq for event in partial)
-            advice = remedy if is_in_dlq else warning
-            if any(event.has_left_dlq for event in partial):
-                advice += f" {_RERUN_FIRST.format(suggest('inbox rerun --id ID --go'))}"
-            subject = "file" if by_name else "event"
-            count = counted(len(partial), f"{subject} is", f"{subject}s are")
-            yield f"{count} partly loaded, with items committed. {advice}"
 
 
 def _next_steps(events: Sequence[FoundEvent]) -> Iterator[str]:

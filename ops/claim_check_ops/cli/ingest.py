@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import asdict
 from typing import Annotated, Final
 
@@ -14,28 +13,26 @@ from claim_check.aws.wiring import ledger_reconciliation
 from claim_check.ingest.reconciliation import Difference
 from claim_check.ingest.table import DynamoDbLedger
 from claim_check.runtime import Runtime
-from claim_check_ops.discovery.deployments import ingest_settings
-from claim_check_ops.discovery.inventory import current_inventory
+from claim_check_ops.cli.targets import IngestTarget, with_option_groups
+from claim_check_ops.discovery.catalog import discover
+from claim_check_ops.discovery.components import Ledger
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import parse_whole_seconds
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import counted
+from claim_check_ops.shell.text import camel_case, counted, format_duration, iso
 
 app = typer.Typer(no_args_is_help=True, help="Compare an ingest's bucket with its ledger, or look up one object.")
 
 _TIMES: Final = ("modified_at", "applied_at", "ttl")
 
-_Function = Annotated[str | None, typer.Option(help="Select the ingest by one of its Lambda functions.")]
-_Ingest = Annotated[str | None, typer.Option(help="Ingest to use if you have several.")]
-
 
 @app.command()
+@with_option_groups
 def reconcile(
     *,
-    function: _Function = None,
-    ingest: _Ingest = None,
+    target: IngestTarget,
     dry_run: Annotated[
         bool, typer.Option("--dry-run/--queue", help="Only count differences, or queue an event for each.")
     ] = True,
@@ -68,16 +65,14 @@ def reconcile(
 
     def print_key(difference: Difference) -> None:
         if reveal:
-            terminal.echo(f"{difference.kind}\t{difference.key}", err=True)
+            terminal.warn(f"{difference.kind}\t{difference.key}")
 
     with (
         terminal.exit_codes(hint="" if dry_run else ". To resume, run the command again without --restart."),
         exit_on_sigterm(),
         terminal.progress(Console(stderr=True), "") as progress,
     ):
-        settings = ingest_settings(
-            current_inventory(), os.environ, function=function, ingest=ingest, rate=rate, grace_seconds=grace
-        )
+        settings = discover().one(Ledger, target).settings_with(rate=rate, grace_seconds=grace)
         name_account(settings.queue_url)
         report = ledger_reconciliation(
             settings, clients=shared(), runtime=Runtime(), dry_run=dry_run, on_difference=print_key
@@ -94,7 +89,7 @@ def reconcile(
     if report.resumed:
         text += " This finished an earlier run. To recheck the objects that it had passed, run the command again."
     if counts["young"]:
-        grace_period = terminal.format_duration(settings.grace_seconds)
+        grace_period = format_duration(settings.grace_seconds)
         text += f" Skipped {counted(counts['young'], 'object')} newer than {grace_period}; see --grace."
     if counts["archived"]:
         text += (
@@ -105,31 +100,30 @@ def reconcile(
 
 
 @app.command()
+@with_option_groups
 def show(
     key: Annotated[str, typer.Argument(help="Object key or `s3://BUCKET/KEY`, not URL-encoded.")],
     *,
-    function: _Function = None,
-    ingest: _Ingest = None,
+    target: IngestTarget,
 ) -> None:
     """Print an object's ledger row as JSON.
 
     Exits with 0 on success, 1 if there is no row or DynamoDB fails, and 2 on a usage error.
     """
     with terminal.exit_codes():
-        settings = ingest_settings(current_inventory(), os.environ, function=function, ingest=ingest)
+        settings = discover().one(Ledger, target).settings
         key = key.removeprefix(f"s3://{settings.bucket}/")
         row = DynamoDbLedger(shared().dynamodb, settings.ledger_table).read(bucket=settings.bucket, key=key)
     if row is None and key.startswith("s3://"):
         fix = "select that bucket's ingest with --ingest"
-        terminal.echo(f"{key} is not an object in this ingest's bucket, {settings.bucket}. Fix: {fix}", err=True)
+        terminal.warn(f"{key} is not an object in this ingest's bucket, {settings.bucket}. Fix: {fix}")
         raise typer.Exit(terminal.FAILED)
     if row is None:
-        terminal.echo(
+        terminal.warn(
             f"The ledger has no row for {key}. Fix: check the key. If it is correct, "
-            f"`{suggest('ingest reconcile --grace 0 --queue')}` picks up the object",
-            err=True,
+            f"`{suggest('ingest reconcile --grace 0 --queue')}` picks up the object"
         )
         raise typer.Exit(terminal.FAILED)
     values = {name: value for name, value in asdict(row).items() if value is not None}
-    times = {name: terminal.iso(values[name]) for name in _TIMES if name in values}
-    terminal.show(terminal.camel_case(values | times), as_json=True)
+    times = {name: iso(values[name]) for name in _TIMES if name in values}
+    terminal.show(camel_case(values | times), as_json=True)

@@ -1,12 +1,11 @@
 """``claim-check init``, which creates the starter project that the tutorial uses."""
 
-import shutil
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 
-from claim_check_ops.operations.init_wheel import NotInstalled, source_files, write_wheel
+from claim_check_ops.operations.init import NotInstalled, create_project
 from claim_check_ops.shell import terminal
 
 PROJECT: Final = Path(__file__).parent.with_name("project")
@@ -22,23 +21,11 @@ def init(
     try:
         if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
             raise typer.BadParameter(f"{folder} is not an empty folder", param_hint="FOLDER")
-        _create(folder)
+        create_project(folder, PROJECT)
     except OSError as error:
         reason = f"{folder} cannot be created ({error.strerror or error})"
         raise typer.BadParameter(reason, param_hint="FOLDER") from error
     except NotInstalled as error:
-        terminal.echo(str(error), err=True)
+        terminal.warn(str(error))
         raise typer.Exit(1) from error
     terminal.echo(f"Created {folder}. See its README.md for the next steps.")
-
-
-def _create(folder: Path) -> None:
-    wheel = write_wheel(folder / "vendor")
-    for source in source_files(PROJECT):
-        target = folder / source.relative_to(PROJECT)
-        target.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(source, target)
-    # Require the wheel by path, never by name: a package with this name on PyPI would be someone else's.
-    ours = f"./{wheel.relative_to(folder).as_posix()}[cli]\n"
-    requirements = folder / "requirements.txt"
-    requirements.write_text(ours + requirements.read_text(encoding="utf-8"), encoding="utf-8", newline="\n")

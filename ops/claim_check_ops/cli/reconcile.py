@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-import json
-import os
-import secrets
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, replace
-from functools import partial
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -17,28 +12,18 @@ from rich.console import Console
 from rich.filesize import decimal
 from rich.table import Table
 
-from claim_check.aws.wiring import outbox_table, payload_reconciliation
-from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
 from claim_check.reconciliation import Finding
-from claim_check.reconciliation.progress import Progress
-from claim_check.reconciliation.runs import MemoryCheckpoint
 from claim_check.reconciliation.unreceived import UnreceivedPayload
-from claim_check.runtime import Runtime
-from claim_check.settings import ConsumerSettings, ReconcilerSettings
+from claim_check.settings import ReconcilerSettings
 from claim_check.spec.object_keys import key_hash
-from claim_check.spec.tables import is_database_url
-from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS, former_retention_of
-from claim_check_ops.discovery.inventory import current_inventory
-from claim_check_ops.discovery.reconciler_lookup import BY_HAND, reconciler_settings
+from claim_check_ops.discovery.catalog import discover
 from claim_check_ops.operations.events.republishing import REPEAT_CALL
+from claim_check_ops.operations.reconcile import compare, find_scope
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_duration, parse_whole_seconds
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import counted
-
-MAX_SAMPLES: Final = 20
-"""The maximum number of findings of each kind to show."""
+from claim_check_ops.shell.text import camel_case, counted, iso
 
 _MEANINGS: Final = {
     "open": "its event is not finished yet",
@@ -116,51 +101,43 @@ def reconcile(
     130 if interrupted. A skipped outbox doesn't change the exit code, but makes `complete` false in the JSON. So does
     a function of the library whose environment variables you can't decrypt, unless a `Reconciler` is used.
     """
-    samples: dict[str, list[Finding]] = defaultdict(list)
-
-    def keep(finding: Finding) -> None:
-        if len(samples[finding.kind]) < MAX_SAMPLES:
-            samples[finding.kind].append(finding)
-
-    consumer_as_given = consumer
     skipped: list[str] = []
-    skip = partial(_warn_and_keep, skipped)
-    resume = "To make a run resumable, add --checkpoint FILE."
-    if checkpoint:
-        resume = "Run the same command again to resume."
+
+    def skip(warning: str) -> None:
+        terminal.warn(warning)
+        skipped.append(warning)
+
+    resume = (
+        "Run the same command again to resume." if checkpoint else "To make a run resumable, add --checkpoint FILE."
+    )
     try:
         with terminal.exit_codes(failed=terminal.WRONG_USE, hint=f". {resume}"), exit_on_sigterm():
-            if named := _named_consumer(consumer):
-                bucket = bucket or (None if reconciler or function else named.bucket)
-            settings = reconciler_settings(
-                current_inventory(),
-                os.environ,
+            scope = find_scope(
+                discover(),
                 function=function,
                 bucket=bucket,
                 reconciler=reconciler,
+                consumer=consumer,
                 on_skipped=skip,
                 payload_prefix=prefix,
                 grace_seconds=grace,
-                keep_completed_seconds=_whole(keep_completed),
-            )
-            if named and named.bucket == settings.bucket:
-                consumer = named.consumer
-            _check_consumer(consumer, settings)
-            if settings.name == BY_HAND:
-                settings = replace(settings, outboxes=_readable_outboxes(settings.outboxes, skip))
-            reconciliation = payload_reconciliation(
-                settings, runtime=Runtime(), checkpoint=_open_checkpoint(checkpoint), dry_run=True, on_finding=keep
+                keep_completed_seconds=None if keep_completed is None else int(keep_completed),
             )
             with terminal.progress(Console(stderr=True), "Checking unfinished events") as show:
-                report = reconciliation.run(on_progress=lambda counts: show(_progress(counts)))
-                unreceived = reconciliation._unreceived(consumer) if reveal else []  # noqa: SLF001 - not public API
-            recent, old = _split_by_age(_accepted(unreceived, consumer, settings), settings)
+                report = compare(
+                    discover(),
+                    scope,
+                    checkpoint=checkpoint,
+                    with_unreceived=reveal,
+                    on_skipped=skip,
+                    on_progress=lambda counts: show(_progress(counts)),
+                )
     except KeyboardInterrupt:
-        terminal.echo(f"Interrupted. {resume}", err=True)
+        terminal.warn(f"Interrupted. {resume}")
         raise typer.Exit(terminal.INTERRUPTED) from None
     counts = report.counts
-    findings = [finding for of_one_kind in samples.values() for finding in of_one_kind]
-    documents = [_document(finding, reveal=reveal) for finding in findings]
+    settings, recent, old = scope.settings, report.unreceived, report.may_have_been_processed
+    documents = [_document(finding, reveal=reveal) for finding in report.samples]
     lists = {"unreceived": recent, "mayHaveBeenProcessed": old} if reveal else {}
     revealed = {name: list(map(_unreceived_document, payloads)) for name, payloads in lists.items()}
     terminal.show(
@@ -173,10 +150,10 @@ def reconcile(
             **revealed,
         },
         _payloads_table(counts),
-        _samples_table(findings, reveal=reveal),
+        _samples_table(report.samples, reveal=reveal),
         *_unreceived_parts(recent, old),
-        *(_scope_notes(consumer, settings, found=bool(recent or old)) if reveal else ()),
-        *_hints(counts, consumer_as_given, reveal=reveal),
+        *(_scope_notes(scope.consumer, settings, found=bool(recent or old)) if reveal else ()),
+        *_hints(counts, consumer, reveal=reveal),
         f"This covers only the bucket {settings.bucket}. To check another one, pass --bucket.",
         _summary(counts),
         *([_RESUMED] if report.resumed else []),
@@ -185,72 +162,6 @@ def reconcile(
     )
     if counts["dead_pointers"] or counts["unchecked_pointers"]:
         raise typer.Exit(terminal.FAILED)
-
-
-def _named_consumer(name: str | None) -> ConsumerSettings | None:
-    """Return the deployed consumer with this name, such as ``orders`` or ``Shop/orders``, if there's exactly one."""
-    if name is None:
-        return None
-    matches = [one for one in _all_consumers() if name in {one.consumer, one.service}]
-    return matches[0] if len({(one.consumer, one.bucket) for one in matches}) == 1 else None
-
-
-def _check_consumer(consumer: str | None, settings: ReconcilerSettings) -> None:
-    if consumer is not None and consumer not in settings.inboxes:
-        names = ", ".join(sorted(settings.inboxes))
-        text = f"{consumer!r} is not a known consumer of bucket {settings.bucket}. Fix: name one of {names}"
-        raise typer.BadParameter(text, param_hint="--consumer")
-
-
-def _warn_and_keep(warnings: list[str], warning: str) -> None:
-    terminal.echo(warning, err=True)
-    warnings.append(warning)
-
-
-def _readable_outboxes(outboxes: Mapping[str, str], on_skipped: Callable[[str], None]) -> dict[str, str]:
-    """Leave out each outbox that can't be read, with a warning, so that a report needs only the inboxes.
-
-    A temporary DynamoDB error is raised instead, because another run can succeed. PostgreSQL may never be reachable
-    from this machine.
-    """
-    readable = {}
-    for destination, table in outboxes.items():
-        try:
-            store = outbox_table(table)
-            store.rows([destination])  # reading by key and reading the index need separate permissions
-            next(store.open_rows("FAILED"), None)
-        except ClaimCheckError as error:
-            if isinstance(error, Unavailable) and not is_database_url(table):
-                raise
-            on_skipped(
-                f"The outbox of destination {destination} is not covered, so its pending events may be listed as lost, "
-                f"and their payloads aren't checked: {error}"
-            )
-        else:
-            readable[destination] = table
-    return readable
-
-
-def _accepted(
-    payloads: list[UnreceivedPayload], consumer: str | None, settings: ReconcilerSettings
-) -> list[UnreceivedPayload]:
-    """Leave out the tenants and event types that the consumer doesn't accept."""
-    if consumer is None:
-        return payloads
-    named = [one for one in _deployed_consumers(settings) if one.consumer == consumer]
-    return [payload for payload in payloads if not named or any(_accepts(one, payload) for one in named)]
-
-
-def _accepts(consumer: ConsumerSettings, payload: UnreceivedPayload) -> bool:
-    if consumer.tenants and payload.tenant_id not in consumer.tenants:
-        return False
-    return not consumer.event_types or payload.event_type in consumer.event_types
-
-
-def _whole(seconds: float | None) -> int | None:
-    if seconds is None:
-        return None
-    return int(seconds)
 
 
 def _document(finding: Finding, *, reveal: bool) -> dict[str, str | None]:
@@ -267,51 +178,12 @@ def _document(finding: Finding, *, reveal: bool) -> dict[str, str | None]:
 
 
 def _unreceived_document(payload: UnreceivedPayload) -> dict[str, object]:
-    return terminal.camel_case(asdict(payload)) | {"storedAt": terminal.iso(payload.stored_at)}
-
-
-def _split_by_age(
-    payloads: Sequence[UnreceivedPayload], settings: ReconcilerSettings
-) -> tuple[list[UnreceivedPayload], list[UnreceivedPayload]]:
-    """Split payloads that may have been lost into two lists: recent payloads and older payloads.
-
-    A payload is recent if it is younger than the shortest retention that the inboxes may have had. A recent payload was
-    never processed, because otherwise its inbox row would still exist. An older payload may have been processed,
-    because its inbox row may have expired since.
-    """
-    if not payloads:
-        return [], []
-    remembered_since = Runtime().now() - _shortest_retention(settings)
-    return (
-        [payload for payload in payloads if payload.stored_at > remembered_since],
-        [payload for payload in payloads if payload.stored_at <= remembered_since],
-    )
-
-
-def _shortest_retention(settings: ReconcilerSettings) -> float:
-    try:
-        return min(map(former_retention_of, _deployed_consumers(settings)), default=SHORTEST_PLAN_SECONDS)
-    except ClaimCheckError:
-        return SHORTEST_PLAN_SECONDS
-
-
-def _deployed_consumers(settings: ReconcilerSettings) -> list[ConsumerSettings]:
-    return [one for one in _all_consumers() if one.bucket == settings.bucket and one.consumer in settings.inboxes]
-
-
-def _all_consumers() -> list[ConsumerSettings]:
-    if os.environ.get(ReconcilerSettings.variable("bucket")):  # settings from the environment replace all lookups
-        return []
-    try:
-        deployed = current_inventory().functions_and_workers()
-        return [ConsumerSettings.from_environment(one.variables) for one in deployed if one.is_consumer]
-    except ClaimCheckError:  # the command works without permission to look up consumers
-        return []
+    return camel_case(asdict(payload)) | {"storedAt": iso(payload.stored_at)}
 
 
 def _events_table(title: str, payloads: Sequence[UnreceivedPayload]) -> Table:
     rows = [
-        (payload.message_id or payload.key, payload.tenant_id, payload.event_type, terminal.iso(payload.stored_at))
+        (payload.message_id or payload.key, payload.tenant_id, payload.event_type, iso(payload.stored_at))
         for payload in payloads
     ]
     return terminal.table(title, ("!event", "tenant", "type", "!stored"), rows)
@@ -387,48 +259,6 @@ def _summary(counts: Mapping[str, int]) -> str:
         return pointers
     size = decimal(counts.get("deleted_bytes", 0))
     return f"{counted(counts['deleted'], 'payload')} ({size}) would be deleted. {pointers}"
-
-
-def _open_checkpoint(path: Path | None) -> MemoryCheckpoint:
-    if path is None:
-        return MemoryCheckpoint()
-    return CheckpointFile(path)
-
-
-class CheckpointFile(MemoryCheckpoint):
-    """A checkpoint that is stored in a file, for use by one command at a time.
-
-    Only the file's owner can read it, because it contains an object key.
-    """
-
-    def __init__(self, path: Path) -> None:
-        """Load the checkpoint from the file, if the file exists."""
-        self._path = path
-        try:
-            self.state = path.read_text(encoding="utf-8")
-        except (FileNotFoundError, NotADirectoryError):
-            self.state = ""
-        except (OSError, UnicodeDecodeError) as error:
-            raise ReadRefused(f"the checkpoint {path} cannot be read: {type(error).__name__}") from error
-        if self.state.strip() and not _is_checkpoint(self.state):
-            text = f"{path} is not a checkpoint, and would be overwritten. Fix: name a new file"
-            raise typer.BadParameter(text, param_hint="--checkpoint")
-
-    def save(self, state: str, *, owner: str, until: float) -> bool:
-        """Save the checkpoint by replacing the file atomically."""
-        temporary = self._path.with_name(f".{self._path.name}.{secrets.token_hex(4)}")
-        try:
-            descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-            with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-                file.write(state)
-            temporary.replace(self._path)
-        except OSError as error:
-            raise ReadRefused(f"the checkpoint {self._path} cannot be written: {error.strerror}") from error
-        return super().save(state, owner=owner, until=until)
-
-
-def _is_checkpoint(text: str) -> bool:
-    return Progress.from_json(text, scope="") is not None and "after" in json.loads(text)
 
 
 def _progress(counts: Mapping[str, int]) -> str:

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import os
-import sys
 import threading
-import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
-from itertools import groupby, islice
-from pathlib import Path
+from dataclasses import replace
+from itertools import islice
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -18,21 +14,27 @@ from rich.console import Console
 from rich.filesize import decimal
 from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn, TransferSpeedColumn
 
-from claim_check.errors import ClaimCheckError, EventTooLarge, InvalidEvent, Overtaken, PublishError
+from claim_check.aws import wiring
+from claim_check.errors import ClaimCheckError
 from claim_check.messages.delivery import is_fifo
-from claim_check.messages.event import Event
-from claim_check.payloads.sections import check_size
 from claim_check.payloads.source import Step
-from claim_check.payloads.wrappers import can_seek
 from claim_check.publish import invocation
 from claim_check.publish.sender import Published, Unpublished
 from claim_check.runtime import Runtime
 from claim_check.settings import ProducerSettings, WireFormat
-from claim_check.spec.limits import MIB
-from claim_check_ops.discovery.inventory import current_inventory
+from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.producer_lookup import producer_settings, subscribers_of
 from claim_check_ops.discovery.start_check import CannotStart
 from claim_check_ops.operations.events.loads import LOADED_TWICE
+from claim_check_ops.operations.send import (
+    STDIN,
+    File,
+    Sent,
+    batches,
+    checked_files,
+    is_destination_implied,
+    send_files,
+)
 from claim_check_ops.operations.send_outcomes import Awaited, awaited_behind, outcomes, state_document, state_text
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import ExpiredToken, expiry_as_aws_error, explained
@@ -40,21 +42,16 @@ from claim_check_ops.shell.options import parse_duration
 from claim_check_ops.shell.progress_line import ProgressLine
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import format_duration
 
 if TYPE_CHECKING:
-    from claim_check.publish.batch import OnBatchProgress
     from claim_check.publish.producer import Producer
-    from claim_check.states.event_state import EventState
 
-STDIN: Final = "-"
-BATCHED_BYTES: Final = 8 * MIB
-"""Files up to this size are sent in batches."""
 
 WAIT_SECONDS: Final = 300
 NO_OUTCOME: Final = 3
 """The exit code of ``--wait`` when no file has failed, but at least one outcome is unknown."""
 
-_HELD_BACK: Final = "an earlier file of this group failed. Fix: retry each file in order, with its ID as --id"
 _HOW_TO_RETRY: Final = (
     "To retry a file that failed, send it alone, with the ID above as --id. Without --id, each file becomes a new "
     "event, so any that did arrive would be processed twice."
@@ -166,11 +163,12 @@ def send(
     SQS itself has moved to the dead-letter queue, because the inbox doesn't record such a move.
     """
     _check_files(files, for_one={"--id": message_id, "--idempotency-key": idempotency_key})
+    catalog = discover()
     with terminal.exit_codes():
         # Other commands select a pipeline with --consumer, so it does that here too. If the destination is already
         # known, it only names the consumer to wait for, because sending to its queue would bypass other subscribers.
         is_chosen = pipeline or function or queue_url or topic is not None
-        if consumer is not None and (consumer == pipeline or not (is_chosen or _is_implied())):
+        if consumer is not None and (consumer == pipeline or not (is_chosen or is_destination_implied(catalog))):
             pipeline = consumer
             consumer = consumer if wait else None
     for option, value in (("--timeout", timeout), ("--consumer", consumer)):
@@ -178,8 +176,7 @@ def send(
             raise typer.BadParameter("has no effect without --wait. Fix: add --wait", param_hint=option)
     with terminal.exit_codes():
         settings = producer_settings(
-            current_inventory(),
-            os.environ,
+            catalog,
             function=function,
             queue_url=queue_url,
             bucket=bucket,
@@ -207,13 +204,14 @@ def send(
         with terminal.exit_codes(
             failed=terminal.WRONG_USE, about="Nothing was sent, because --wait cannot read event states: "
         ):
-            choices = [] if topic is None else subscribers_of(current_inventory(), settings.queue_url)
             awaited = awaited_behind(
-                settings.queue_url, os.environ, function=function, consumer=consumer, pipeline=pipeline, choices=choices
+                catalog,
+                settings.queue_url,
+                Target(name=consumer, function=function),
+                first=checked[0].event,
+                by_pipeline=pipeline is not None,
+                choices=[] if topic is None else subscribers_of(catalog.inventory, settings.queue_url),
             )
-            first = checked[0].event
-            before = awaited.states.get(str(first.idempotency_key or first.message_id), tenant_id=tenant)
-            awaited = replace(awaited, before=before, is_subscriber=settings.queue_url.startswith("arn:"))
     sent: list[Sent] = []
     interrupted = _send(producer, checked, sent, as_json=as_json)
     if awaited is not None and not interrupted:
@@ -223,123 +221,12 @@ def send(
     raise typer.Exit(terminal.INTERRUPTED if interrupted else _exit_code(sent, waited=wait))
 
 
-def _is_implied() -> bool:
-    """Return whether the destination is known without an option.
-
-    That is the case if an environment variable names the destination, or if all deployed functions publish to the same
-    topic or event bus.
-    """
-    if ProducerSettings.variable("queue_url") in os.environ:
-        return True
-    destinations = {function.queue_url for function in current_inventory().functions if function.queue_url}
-    return len(destinations) == 1 and destinations.pop().startswith("arn:")
-
-
 def _check_files(files: Sequence[str], *, for_one: Mapping[str, str | None]) -> None:
-    for option, value in for_one.items():
-        if value is not None and len(files) > 1:
+    for option, given in for_one.items():
+        if given is not None and len(files) > 1:
             raise typer.BadParameter(f"applies to a single file, but you passed {len(files)}", param_hint=option)
     if files.count(STDIN) > 1:
         raise typer.BadParameter("standard input can be sent only once", param_hint="FILE")
-
-
-@dataclass(frozen=True, slots=True)
-class File:
-    """A file to send, with its event. ``size`` is None for a stream."""
-
-    name: str
-    event: Event
-    size: int | None
-
-
-@dataclass(frozen=True, slots=True)
-class Sent:
-    """The result of publishing a file and, with ``--wait``, the state of its event."""
-
-    file: File
-    result: Published | Unpublished
-    state: EventState | None = None
-
-
-def checked_files(
-    names: Sequence[str],
-    *,
-    max_bytes: int,
-    message_id: str | None,
-    **fields: Any,
-) -> list[File]:
-    """Create an event for each file up front, so that errors are found before anything is sent."""
-    return [_checked_file(name, max_bytes, message_id=message_id or str(uuid.uuid4()), **fields) for name in names]
-
-
-def _checked_file(name: str, max_bytes: int, **fields: Any) -> File:
-    if name == STDIN:
-        return File(name, Event(payload=sys.stdin.buffer, **fields), None)
-    path = Path(name)
-    try:
-        opened = path.open("rb")
-    except OSError as error:
-        fix = "check the path, and that it is not a directory"
-        if name.startswith("s3://"):
-            fix = "download it first, or have the pipeline load that bucket's files with load_from"
-        raise InvalidEvent(
-            "payload",
-            f"{name} cannot be read ({error.strerror})",
-            limit="a readable file",
-            fix=fix,
-        ) from error
-    if not can_seek(opened):  # a pipe can be opened only once
-        return File(name, Event(payload=opened, **fields), None)
-    with opened:
-        size = os.fstat(opened.fileno()).st_size
-    try:
-        check_size(size, max_bytes)
-    except EventTooLarge as error:
-        raise EventTooLarge(error.field, f"{name} has {size} bytes", limit=error.limit, fix=error.fix) from None
-    return File(name, Event(payload=path, **fields), size)
-
-
-def send_files(
-    producer: Producer, files: Sequence[File], on_progress: OnBatchProgress = lambda *_: None
-) -> Iterator[Sent]:
-    """Send files in order, and yield each result as soon as it's known.
-
-    Small files are sent in batches, and large ones individually. On a FIFO queue, nothing is sent after a file fails.
-    """
-    first_index = 0
-    failed = False
-    for batch in _batches(files):
-
-        def moved(index: int, step: Step, done: int, total: int, start: int = first_index) -> None:
-            on_progress(start + index, step, done, total)
-
-        if failed:
-            results: Sequence[Published | Unpublished] = [
-                Unpublished(message_id=file.event.message_id, error=Overtaken(_HELD_BACK)) for file in batch
-            ]
-        else:
-            try:
-                results = producer.publish_batch([file.event for file in batch], on_progress=moved)
-            except PublishError as error:
-                results = error.results
-        failed = producer.ordered and any(isinstance(result, Unpublished) for result in results)
-        first_index += len(batch)
-        yield from map(Sent, batch, map(_with_own_advice, results))
-
-
-def _with_own_advice(result: Published | Unpublished) -> Published | Unpublished:
-    """Replace the library's advice to publish again, because repeating this command would create new events."""
-    if isinstance(result, Unpublished) and isinstance(result.error, Overtaken):
-        return replace(result, error=Overtaken(_HELD_BACK))
-    return result
-
-
-def _batches(files: Sequence[File]) -> Iterator[list[File]]:
-    for small, group in groupby(files, key=lambda file: file.size is not None and file.size <= BATCHED_BYTES):
-        if small:
-            yield list(group)
-        else:
-            yield from ([file] for file in group)
 
 
 def _send(producer: Producer, files: Sequence[File], sent: list[Sent], *, as_json: bool) -> bool:
@@ -348,7 +235,7 @@ def _send(producer: Producer, files: Sequence[File], sent: list[Sent], *, as_jso
     try:
         with exit_on_sigterm(), _send_progress(console, files) as progress:
             attempts = send_files(producer, files, progress.moved)
-            for batch in _batches(files):
+            for batch in batches(files):
                 start = len(sent)
                 sent.extend(islice(attempts, len(batch)))  # record the whole batch first, because printing can fail
                 for index in range(start, len(sent)):
@@ -362,7 +249,7 @@ def _send(producer: Producer, files: Sequence[File], sent: list[Sent], *, as_jso
         _print_unsent(f"Stopped: {error.strerror}", files, sent)
         raise
     if not as_json and any(isinstance(attempt.result, Unpublished) for attempt in sent):
-        terminal.echo(_HOW_TO_RETRY, err=True)
+        terminal.warn(_HOW_TO_RETRY)
     return False
 
 
@@ -370,11 +257,11 @@ def _print_unsent(cause: str, files: Sequence[File], sent: Sequence[Sent]) -> No
     failed = [attempt.file for attempt in sent if isinstance(attempt.result, Unpublished)]
     unsent = [*failed, *files[len(sent) :]]
     if not unsent:
-        terminal.echo(f"{cause}. All files were sent.", err=True)
+        terminal.warn(f"{cause}. All files were sent.")
         return
-    terminal.echo(f"{cause}. These files may not have been sent. To retry one safely, pass its ID as --id:", err=True)
+    terminal.warn(f"{cause}. These files may not have been sent. To retry one safely, pass its ID as --id:")
     for file in unsent:
-        terminal.echo(f"{file.event.message_id}  {file.name}", err=True)
+        terminal.warn(f"{file.event.message_id}  {file.name}")
 
 
 def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) -> bool:
@@ -384,35 +271,35 @@ def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) 
     is set. Returns whether the wait was interrupted.
     """
     published = {index: attempt.result for index, attempt in enumerate(sent) if isinstance(attempt.result, Published)}
+    states = outcomes(awaited, published.values(), seconds=seconds, on_failed_attempt=terminal.warn)
     try:
         with exit_on_sigterm(), expiry_as_aws_error():
-            for index, state in zip(published, outcomes(awaited, published.values(), seconds=seconds), strict=True):
+            for index, state in zip(published, states, strict=True):
                 sent[index] = replace(sent[index], state=state)
                 if not as_json:
                     terminal.echo(f"{published[index].message_id}  {state_text(state)}  {sent[index].file.name}")
                 if state.status == "dead-lettered" and state == awaited.before:
                     redrive = suggest("dlq redrive", id=published[index].idempotency_key, consumer=awaited.service)
-                    terminal.echo(f"{published[index].message_id} {_EARLIER_OUTCOME.format(redrive)}", err=True)
+                    terminal.warn(f"{published[index].message_id} {_EARLIER_OUTCOME.format(redrive)}")
                 if state.items and state.status == "dead-lettered":
-                    terminal.echo(f"{published[index].message_id} has committed items. {LOADED_TWICE}", err=True)
+                    terminal.warn(f"{published[index].message_id} has committed items. {LOADED_TWICE}")
     except KeyboardInterrupt:
-        terminal.echo("Interrupted. Files that were already sent will still be processed.", err=True)
+        terminal.warn("Interrupted. Files that were already sent will still be processed.")
         return True
     except CannotStart as error:
-        terminal.echo(str(error), err=True)
-        terminal.echo("The files stay queued, and are retried until SQS dead-letters them or they expire.", err=True)
+        terminal.warn(str(error))
+        terminal.warn("The files stay queued, and are retried until SQS dead-letters them or they expire.")
         return False
     except (ClaimCheckError, ExpiredToken) as error:
-        terminal.echo(f"The outcome cannot be read: {type(error).__name__}: {explained(error)}", err=True)
+        terminal.warn(f"The outcome cannot be read: {type(error).__name__}: {explained(error)}")
         return False
     if not all(attempt.state.done for attempt in sent if attempt.state):
-        waited = terminal.format_duration(seconds)
+        waited = format_duration(seconds)
         status = suggest("status", selector="", consumer=awaited.service)
         unless = ", unless its subscription filtered them out" if awaited.is_subscriber else ""
-        terminal.echo(
+        terminal.warn(
             f"Stopped waiting after {waited}. Unfinished files stay in the pipeline{unless}. "
-            f"To check for a backlog or dead letters, run `{status}`.",
-            err=True,
+            f"To check for a backlog or dead letters, run `{status}`."
         )
     return False
 
@@ -443,7 +330,7 @@ def _print(sent: Sent) -> None:
         terminal.echo(f"{answer['messageId']}  {answer['delivery']:<6}  {size:>9}  {name}")
     else:
         text = f"{result.message_id}  not sent: {name}: {explained(result.error)}"
-        terminal.echo(text, err=True)
+        terminal.warn(text)
 
 
 def _document(files: Sequence[File], sent: Sequence[Sent], *, with_states: bool) -> dict[str, Any]:
@@ -464,12 +351,6 @@ def _row(result: Published | Unpublished) -> dict[str, Any]:
         "messageId": result.message_id,
         "error": {"type": type(result.error).__name__, "message": str(result.error)},
     }
-
-
-def _producer(settings: ProducerSettings) -> Producer:
-    from claim_check.aws import wiring  # imported late to keep other commands fast
-
-    return wiring.producer(settings, runtime=Runtime())
 
 
 class SendProgress:
@@ -519,3 +400,7 @@ def _send_progress(console: Console, files: Sequence[File]) -> Iterator[SendProg
     progress = Progress(*columns, TimeRemainingColumn(), console=console)
     with ProgressLine(console, progress) as display:
         yield SendProgress(progress, files, display.start)
+
+
+def _producer(settings: ProducerSettings) -> Producer:
+    return wiring.producer(settings, runtime=Runtime())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -11,7 +10,7 @@ from typing import Annotated, Final
 import typer
 
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
-from claim_check_ops.discovery.deployments import LIMITED_BY_SHELL, is_limited_by_shell
+from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, Target, discover
 from claim_check_ops.discovery.inventory import new_inventory
 from claim_check_ops.operations.status.collect import collect_status
 from claim_check_ops.operations.status.minute_cache import MinuteCache
@@ -19,11 +18,9 @@ from claim_check_ops.operations.status.model import State, Status
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_stuck_after
 from claim_check_ops.shell.running_command import running_command
-from claim_check_ops.shell.terminal import AsJson, counted, wrapped, wrapped_command
+from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
 
 _WATCH_SECONDS: Final = 5
-_NAMED: Final = 5
-"""The maximum number of components to name in the headline."""
 
 
 def status(
@@ -88,12 +85,13 @@ def status(
     is in ALARM. Exits with 2 if nothing is known to be wrong but something couldn't be read, or on a usage error.
     """
     cache = MinuteCache(local=running_command().local)
-    is_limited = is_limited_by_shell(os.environ, function=function, consumer=consumer)
+    target = Target(name=consumer, function=function)
+    is_limited = discover().is_limited_by_shell(target)
 
     def refresh() -> State:
         with new_inventory(terminal.warn), cache.in_use():
             with terminal.exit_codes(failed=terminal.WRONG_USE):
-                result = collect_status(consumer=consumer, function=function, stuck_after=stuck_after)
+                result = collect_status(target, stuck_after=stuck_after)
             document = {**result.document(), "limitedByShell": is_limited}
             terminal.show(document, *_lines(result, is_limited=is_limited), as_json=as_json, in_place=watch)
         return result.state
@@ -115,28 +113,13 @@ def _watch(refresh: Callable[[], State]) -> State:
                 state = refresh()
             except typer.Exit:  # the error has been printed
                 state = "unknown"
-                terminal.echo(f"The last status is out of date. Trying again in {_WATCH_SECONDS} seconds.", err=True)
+                terminal.warn(f"The last status is out of date. Trying again in {_WATCH_SECONDS} seconds.")
     return state
-
-
-def headline(result: Status) -> str:
-    """Return a one-line summary with the worst state and the components that are in it."""
-    lead: str = result.state
-    worst = [component for component in result.components if component.state == result.state]
-    if result.state == "healthy" and result.retrying:
-        lead, worst = "events are failing and being retried", result.retrying
-    count = f"{len(worst)} of {counted(len(result.components), 'component')}"
-    if lead == "healthy":
-        return f"healthy: {count}"
-    names = [f"{component.kind} {component.name}" for component in worst[:_NAMED]]
-    if len(worst) > _NAMED:
-        names.append(f"{len(worst) - _NAMED} more")
-    return f"{lead}: {', '.join(names)} ({count})"
 
 
 def _lines(result: Status, *, is_limited: bool = False) -> Iterator[str]:
     """Yield the status as lines of text: the headline, the account and Region, and each component with its findings."""
-    yield from wrapped(headline(result))
+    yield from wrapped(result.headline)
     yield from wrapped(f"account {result.account}, {result.region}, {result.at}")
     if is_limited:
         yield from wrapped(LIMITED_BY_SHELL)

@@ -1,10 +1,7 @@
-"""``claim-check verify``, which finds a stack's components, runs their checks, and prints the results."""
+"""``claim-check verify``, which sends test events through a stack, and prints the results."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
-from functools import partial
 from importlib.metadata import version
 from typing import Annotated, Final, cast
 
@@ -13,25 +10,16 @@ from rich.console import Console
 
 from claim_check.aws.session import shared
 from claim_check.errors import ErrorCode
-from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
-from claim_check_ops.discovery.deployments import deployed_in
-from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound, current_inventory, why_unreadable
-from claim_check_ops.discovery.start_check import reading_settings_of
-from claim_check_ops.operations.verify.checks import ERRORS, Check, NotTested, Test, error_text, noting, run
-from claim_check_ops.operations.verify.consumers import ConsumerTest
-from claim_check_ops.operations.verify.dropped_files import inspect_route
-from claim_check_ops.operations.verify.ingests import IngestTest
-from claim_check_ops.operations.verify.outboxes import OutboxTest
-from claim_check_ops.operations.verify.routes import Routes
-from claim_check_ops.operations.verify.subscriptions import subscriptions_in
-from claim_check_ops.operations.verify.topics import TopicTest
+from claim_check_ops.operations.verify.plan import Plan, plan_for
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_duration
 from claim_check_ops.shell.signals import exit_on_sigterm
+from claim_check_ops.shell.text import counted
 
 _COLUMNS: Final = ("of", "sent", "expected", "found", "seconds")
 
 
+_INTERRUPTED: Final = "Interrupted. Unfinished checks are shown as failed. Run the same command again."
 _ALARMS: Final = (
     "This test triggers the MissingPayload and UntrustedReference alarms, and possibly DeadLetters and NewDeadLetters. "
     "They return to OK within 70 minutes."
@@ -79,91 +67,26 @@ def verify(
     command still cleans up, and the unfinished ones count as failed.
     """
     with terminal.exit_codes():
-        plan = _plan(stack, Routes(other_subscribers=other_subscribers))
-    left: list[str] = []
-    interruption = ""
+        plan = plan_for(stack, other_subscribers=other_subscribers)
     with exit_on_sigterm(), terminal.progress(Console(stderr=True), f"Waiting for test events in {stack}"):
-        try:
-            run(plan.checks, timeout=timeout)
-        except KeyboardInterrupt:  # still clean up, and print the results so far
-            interruption = "Interrupted. Unfinished checks are shown as failed. Run the same command again."
-        for test in plan.tests:
-            with noting(left, f"{test.name}: leftover test data"):
-                test.clean_up(left)
-    _show(plan, left, as_json=as_json, interruption=interruption)
+        plan.run(timeout=timeout)
+    _show(plan, as_json=as_json)
     if not plan.succeeded:
         raise typer.Exit(terminal.FAILED)
 
 
-@dataclass(slots=True)
-class _Plan:
-    """The tests and checks to run for a stack, and the reasons why any parts can't be tested."""
-
-    tests: list[Test] = field(default_factory=list)
-    checks: list[Check] = field(default_factory=list)
-    not_tested: list[str] = field(default_factory=list)
-
-    @property
-    def succeeded(self) -> bool:
-        return bool(self.checks) and all(check.holds for check in self.checks)
-
-    def add(self, test: Test) -> None:
-        self.tests.append(test)
-        self.checks.extend(test.checks())
-
-    def add_unreadable(self, function: DeployedFunction) -> None:
-        self.checks.append(Check(str(function.name), "nothing", "completed", iter([why_unreadable(function)])))
-
-    def add_if_possible(self, name: str, create: Callable[[], Test]) -> None:
-        """Add a test, or record why it can't run. If AWS can't be read, add a failing check instead."""
-        try:
-            self.add(create())
-        except NotTested as reason:
-            self.not_tested.append(f"{name}: {reason}")
-        except ERRORS as error:
-            self.checks.append(Check(name, "nothing", "completed", iter([error_text(error)])))
-
-
-def _plan(stack: str, routes: Routes) -> _Plan:
-    plan = _Plan()
-    nested: list[str] = []
-    components = deployed_in(current_inventory(), stack, plan.add_unreadable, nested.append)
-    for kind, function in components:
-        with reading_settings_of(str(function.deployed_name)):
-            if kind is ConsumerSettings:
-                plan.add(ConsumerTest(function))
-                failing, not_tested = inspect_route(function)
-                plan.checks += failing
-                plan.not_tested += not_tested
-            elif kind is IngestSettings:
-                ingest = IngestSettings.from_environment(function.variables)
-                plan.add_if_possible(f"ingest {ingest.name}", partial(IngestTest, function, components))
-            elif kind is RelaySettings:
-                outbox = RelaySettings.from_environment(function.variables)
-                for destination in outbox.destinations:
-                    name = f"destination {destination} of outbox {outbox.name}"
-                    plan.add_if_possible(name, partial(OutboxTest, outbox, destination, routes))
-    for subscription in subscriptions_in(stack):
-        plan.add_if_possible(subscription.logical_id, partial(TopicTest, subscription, routes))
-    if not plan.checks and not plan.not_tested:
-        fix = f"name one of its nested stacks: {', '.join(nested)}" if nested else "name another stack"
-        raise DeploymentNotFound(f"Stack {stack} has no consumer, outbox or ingest. Fix: {fix}")
-    plan.not_tested += [f"nested stack {name}. Fix: run this command for that stack too" for name in nested]
-    return plan
-
-
-def _show(plan: _Plan, left: Sequence[str], *, as_json: bool, interruption: str) -> None:
+def _show(plan: Plan, *, as_json: bool) -> None:
     about = f"claim-check-sqs {version('claim-check-sqs')} at {shared().sqs.meta.endpoint_url}"
     results = [{name: getattr(check, name) for name in _COLUMNS} for check in plan.checks]
     rows = [
         (*result.values(), "yes" if check.holds else "NO") for check, result in zip(plan.checks, results, strict=True)
     ]
     held = sum(check.holds for check in plan.checks)
-    notes = [f"{held} of {terminal.counted(len(plan.checks), 'check')} passed ({about})"]
+    notes = [f"{held} of {counted(len(plan.checks), 'check')} passed ({about})"]
     start_failures = list(dict.fromkeys(check.start_failure for check in plan.checks if check.start_failure))
     notes += start_failures
     notes += [f"Not tested: {reason}" for reason in plan.not_tested]
-    notes += [f"Not deleted: {what}" for what in left]
+    notes += [f"Not deleted: {what}" for what in plan.left]
     if any(ErrorCode.MISSING_PAYLOAD in check.expected for check in plan.checks):
         notes.append(_ALARMS)
     terminal.show(
@@ -173,10 +96,10 @@ def _show(plan: _Plan, left: Sequence[str], *, as_json: bool, interruption: str)
             "checks": results,
             "start_failures": start_failures,
             "not_tested": plan.not_tested,
-            "left": left,
+            "left": plan.left,
         },
         terminal.table(None, ("component", "test", "expected", "actual", ">seconds", "ok"), rows),
         *notes,
         as_json=as_json,
-        interruption=interruption,
+        interruption=_INTERRUPTED if plan.was_interrupted else "",
     )

@@ -3,25 +3,22 @@
 import io
 import os
 import sys
-import time
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
 
+from claim_check.aws import wiring
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import WORKER_GRACE_SECONDS, WORKER_VISIBILITY_SECONDS
-from claim_check_ops.discovery.deployments import consumer_function
-from claim_check_ops.discovery.inventory import DeployedFunction, current_inventory
+from claim_check_ops.discovery.catalog import Target, discover
+from claim_check_ops.discovery.components import Consumer
+from claim_check_ops.operations.worker import inherit_variables, worker_settings
 from claim_check_ops.shell.options import parse_seconds, parse_whole_seconds
 from claim_check_ops.shell.process import ForcedExit, health, in_processes, owns_process, run_until_stopped
 from claim_check_ops.shell.signals import terminable_pools
-from claim_check_ops.shell.terminal import echo, exit_codes
-
-_MACHINE_PREFIXES: Final = ("AWS_", "PYTHON", "LD_")
-_PROXY_VARIABLES: Final = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY")
-_LAMBDA_FOLDERS: Final = ("/var/task/", "/opt/")
+from claim_check_ops.shell.terminal import exit_codes, warn
 
 
 def worker(
@@ -108,12 +105,13 @@ def worker(
     sys.path.insert(0, str(Path.cwd()))
     forced_exit = ForcedExit(owns_process=processes == 1 and owns_process(context))  # a parent runs no handler
     with forced_exit.on_failure(), exit_codes(), health(health_file) as alive, terminable_pools():
-        from claim_check.aws import wiring  # slow to import, and other commands may not need it
-
-        deployed = None if consumer is None else consumer_function(current_inventory(), os.environ, None, consumer)
-        settings = ConsumerSettings.from_environment(_variables_of(deployed) | options)
+        deployed = None if consumer is None else discover().one(Consumer, Target(name=consumer)).function
+        settings = worker_settings(deployed, options)
         if deployed is not None and deployed.name is not None:
-            _inherit_variables(deployed)
+            if copied := inherit_variables(deployed):
+                warn(f"Copied from the function's environment: {', '.join(sorted(copied))}")
+            if skipped := deployed.variables.keys() - copied:
+                warn(f"Skipped as already set or specific to Lambda: {', '.join(sorted(skipped))}")
         # Powertools' Tracer would read a stream that a traced function returns, and copy the payload into the trace.
         os.environ.setdefault("POWERTOOLS_TRACER_CAPTURE_RESPONSE", "false")
         make_worker = partial(
@@ -126,39 +124,3 @@ def worker(
         if processes > 1:
             raise typer.Exit(in_processes(processes, lambda beat: make_worker(alive=beat), alive, grace=grace))
         run_until_stopped(make_worker(alive=alive), forced_exit)
-
-
-def _variables_of(consumer: DeployedFunction | None) -> dict[str, str]:
-    """Return this process's environment, overlaid with a deployed consumer's variables if one is named.
-
-    Memory and disk budgets that are set locally take priority, because they depend on this machine.
-    """
-    if consumer is None:
-        return dict(os.environ)
-    budgets = map(ConsumerSettings.variable, ("memory_budget_bytes", "temp_budget_bytes"))
-    own = {name: os.environ[name] for name in budgets if name in os.environ}
-    return {**os.environ, **consumer.variables, **own}
-
-
-def _inherit_variables(function: DeployedFunction) -> None:
-    """Add the variables that the handler has in Lambda to this process, except those that describe Lambda's machine."""
-    copied = {
-        name: value
-        for name, value in function.variables.items()
-        if name not in os.environ and not _describes_lambda(name, value)
-    }
-    os.environ.update(copied)
-    if hasattr(time, "tzset"):  # otherwise, a copied TZ would take effect in the middle of a handler
-        time.tzset()
-    if copied:
-        echo(f"Copied from the function's environment: {', '.join(sorted(copied))}", err=True)
-    if skipped := function.variables.keys() - copied.keys():
-        echo(f"Skipped as already set or specific to Lambda: {', '.join(sorted(skipped))}", err=True)
-
-
-def _describes_lambda(name: str, value: str) -> bool:
-    configures_machine = name.startswith(_MACHINE_PREFIXES) or name == "TMPDIR"
-    configures_network = name.upper() in _PROXY_VARIABLES
-    # A certificate bundle that's missing here, for example, would break connections that work without it.
-    is_only_in_lambda = value.startswith(_LAMBDA_FOLDERS) and not os.path.lexists(value)
-    return configures_machine or configures_network or is_only_in_lambda

@@ -25,6 +25,7 @@ from claim_check_ops.discovery.components import (
     Component,
     Consumer,
     Ingest,
+    PayloadUser,
     components_among,
     labels,
 )
@@ -101,8 +102,10 @@ class Catalog:
 
     def matching(self, kind: type[_Component], target: Target = UNNAMED) -> list[_Component]:
         """Return the components of a kind that match. Raise `NoDeployment` if there are none."""
-        functions = self._search(target, kind.describes, noun=kind.noun, with_workers=kind.can_be_worker)
+        functions = self._search(target, kind.describes, with_workers=kind.can_be_worker)
         if matches := kind.among(functions, target.name):
+            if kind is not PayloadUser:  # `reconcile` has its own warning
+                self._warn_of_others(kind.noun, target, functions)
             return matches
         inventory = self.inventory
         if others := kind.among(functions):
@@ -168,7 +171,7 @@ class Catalog:
 
         functions: Sequence[DeployedFunction] = []
         try:
-            functions = self._search(Target(name=queue_url), reads_queue, noun="consumer", with_workers=True)
+            functions = self._search(Target(name=queue_url), reads_queue, with_workers=True)
         except WorkersUnknown as error:
             self.inventory.report_left_out(str(error))
         if not (consumers := Consumer.among(one for one in functions if one.queue_url == queue_url)):
@@ -179,7 +182,7 @@ class Catalog:
         """Return the URL of the PostgreSQL database of the named consumer or outbox, or of the only database."""
         functions: Sequence[DeployedFunction] = []
         try:
-            functions = self._search(target, _databases_in, noun="database", with_workers=True)
+            functions = self._search(target, _databases_in, with_workers=True)
         except WorkersUnknown as error:
             self.inventory.report_left_out(str(error))
         options = {
@@ -194,6 +197,7 @@ class Catalog:
         if len(options) > 1:
             choices = ", ".join(sorted(options.values()))
             raise DeploymentNotFound(f"There are {len(options)} databases. Fix: add one of these: {choices}")
+        self._warn_of_others("database", target, functions)
         return next(iter(options))
 
     def archive_bucket(self, dlq_url: str, target: Target = UNNAMED) -> str | None:
@@ -225,13 +229,12 @@ class Catalog:
             self.inventory.report_unreadable("Archived messages may be left out", _MONITOR_HANDLERS)
         return next(iter(monitors.values()), {})
 
+    def _warn_of_others(self, noun: str, target: Target, searched: Sequence[DeployedFunction]) -> None:
+        if not target.is_unique and searched[0].deployed_name is not None:
+            self.inventory.report_unreadable(f"There may be another {noun}")
+
     def _search(
-        self,
-        target: Target,
-        describes: Callable[[Mapping[str, str], str | None], object],
-        *,
-        noun: str,
-        with_workers: bool,
+        self, target: Target, describes: Callable[[Mapping[str, str], str | None], object], *, with_workers: bool
     ) -> Sequence[DeployedFunction]:
         """Return the functions to choose from, following the search order.
 
@@ -252,8 +255,6 @@ class Catalog:
                     raise
                 if not has_match:
                     self.inventory.report_left_out(str(error))
-        if not target.is_unique and any(describes(one.variables, target.name) for one in functions):
-            self.inventory.report_unreadable(f"There may be another {noun}")
         return functions
 
 

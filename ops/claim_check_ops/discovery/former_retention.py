@@ -22,10 +22,8 @@ DEFAULT_PLAN_SECONDS: Final = 39 * DAY_SECONDS
 
 
 def former_retention(queued_seconds: float) -> float:
-    """Estimate how long an inbox used to keep its rows, in seconds, in case its retention has since been raised.
+    """Return the retention that a pipeline's queues alone require, in seconds, capped at the default retention.
 
-    Adding an archive or a topic to a pipeline raises the inbox's retention, but existing rows keep their shorter TTL.
-    So the estimate is the retention that the pipeline's queues alone require, capped at the default inbox retention.
     ``queued_seconds`` is the retention of the queue plus the retention of its dead-letter queue.
     """
     two_passes = 2 * queued_seconds // DAY_SECONDS * DAY_SECONDS
@@ -33,12 +31,7 @@ def former_retention(queued_seconds: float) -> float:
 
 
 def former_retention_of(settings: ConsumerSettings) -> float:
-    """Estimate how long a consumer's inbox used to keep its rows, in seconds, in case the retention has been raised.
-
-    Adding an archive or a topic to a pipeline raises the inbox's retention, but existing rows keep their shorter TTL.
-    `former_retention` estimates that TTL from the retention of the consumer's queues. The result is capped at the
-    inbox's current retention.
-    """
+    """Return `former_retention` for a consumer's deployed queues, capped at its inbox's current retention."""
     urls = filter(None, (settings.queue_url, settings.dlq_url))
     try:
         former = former_retention(sum(get_queue(shared().sqs, url).retention_seconds for url in urls))

@@ -10,8 +10,8 @@ import json
 import re
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
 from http import HTTPStatus
@@ -23,11 +23,10 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
 from claim_check.aws.session import config_for, shared
-from claim_check.errors import InvalidSetting
 from claim_check.messages.delivery import queue_name
 from claim_check.settings import IngestSettings
-from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound, Inventory
-from claim_check_ops.shell import aws, terminal
+from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound, Inventory, current_inventory
+from claim_check_ops.shell import aws
 
 PATIENCE_SECONDS: Final = 5.0
 """How long to wait for a message to be received before checking its function. Most are received sooner."""
@@ -50,20 +49,6 @@ _MODULE_FRAME: Final = re.compile(r'File "(?:/var/task|[^"]*/code)/([^"]+)", lin
 
 class CannotStart(Exception):
     """A Lambda function fails before it can handle a message. The error message names the function and the reason."""
-
-
-@contextmanager
-def reading_settings_of(name: str) -> Iterator[None]:
-    """Add a deployment's name to any `InvalidSetting` error that the block raises.
-
-    Without the name, the error would seem to be about the environment variables in the user's shell.
-    """
-    try:
-        yield
-    except DeploymentNotFound:
-        raise
-    except InvalidSetting as error:
-        raise InvalidSetting(f"{name} has invalid settings: {error}") from error
 
 
 def as_invoked(function: DeployedFunction) -> DeployedFunction:
@@ -90,12 +75,9 @@ class StartCheck:
     """
 
     def __init__(self, find: Callable[[], DeployedFunction | None]) -> None:
-        """Prepare to check whether a consumer's Lambda function can start. The check doesn't begin until `poll`.
-
-        ``find`` is called once, to look up the Lambda function when the check begins. It returns None if the consumer
-        is a worker, which runs outside Lambda.
-        """
+        """``find`` is called once, when the check begins. It returns the Lambda function, or None for a worker."""
         self._find = find
+        self._warn = current_inventory().on_warning
         self._since = time.time()
         self._due: float | None = None
         self._attempt: threading.Thread | None = None
@@ -105,10 +87,9 @@ class StartCheck:
         self.ended = False
 
     def poll(self) -> None:
-        """Check in a background thread whether the Lambda function can start, without blocking.
+        """Call this repeatedly while waiting for the function to receive a message. It doesn't block.
 
-        Call this repeatedly while waiting for the function to receive a message. The check begins `PATIENCE_SECONDS`
-        after the first call, and a later call raises any failure that the check has found.
+        The check begins `PATIENCE_SECONDS` after the first call, and a later call raises any failure that it has found.
 
         Raises:
             CannotStart: The function can't start.
@@ -131,7 +112,7 @@ class StartCheck:
         try:
             return self._find()
         except DeploymentNotFound:
-            _say_unchecked("the consumer", "lambda:ListFunctions or the --function option")
+            self._say_unchecked("the consumer", "lambda:ListFunctions or the --function option")
             return None
 
     @cached_property
@@ -164,6 +145,9 @@ class StartCheck:
             return None
         return _reason(result) if kind == _TIMED_OUT else self._confirmed(_reason(result))
 
+    def _say_unchecked(self, what: str, allow: str) -> None:
+        self._warn(f"Still waiting. To check whether {what} can start, this command needs {allow}.")
+
     def _confirmed(self, reason: str) -> str | None:
         failed_before = self._failed_once
         self._failed_once = True
@@ -176,7 +160,7 @@ class StartCheck:
             if code_of(error) not in _DENIED:
                 raise
             self.ended = True
-            _say_unchecked(f"function {function.name}", "lambda:InvokeFunction or logs:FilterLogEvents")
+            self._say_unchecked(f"function {function.name}", "lambda:InvokeFunction or logs:FilterLogEvents")
             return None
         errors = [_reason(record) for record in records if _is_of_start(record)]
         reports = [record["record"] for record in records if record.get("type") == "platform.initReport"]
@@ -196,7 +180,7 @@ def _logged(function: DeployedFunction, *, since: float) -> list[dict[str, Any]]
         aws.client("logs")
         .get_paginator("filter_log_events")
         .paginate(
-            logGroupName=function.log_group or f"/aws/lambda/{function.name}",
+            logGroupName=function.logs,
             filterPattern=_LOG_PATTERN,
             startTime=int(1000 * since),
         )
@@ -229,7 +213,3 @@ def _reason(error: Mapping[str, Any]) -> str:
     reason = f"{error.get('errorType')}: {error.get('errorMessage')}"
     places = _MODULE_FRAME.findall("".join(error.get("stackTrace") or ()))
     return f"{reason} ({':'.join(places[-1])})" if places else reason
-
-
-def _say_unchecked(what: str, allow: str) -> None:
-    terminal.echo(f"Still waiting. To check whether {what} can start, this command needs {allow}.", err=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 from claim_check.aws import wiring
 from claim_check.errors import ErrorCode, ReadRefused, Unavailable
+from claim_check.inbox import Status
 from claim_check.inbox.rows import PAUSED, RERUN
+from claim_check.messages.event import Event
 from claim_check.publish.sender import Published
 from claim_check.runtime import Deadline, Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
@@ -22,18 +24,13 @@ from claim_check.spec.state_settings import StateSettings
 from claim_check.states.event_state import EventState
 from claim_check.states.query import query_for
 from claim_check.states.reader import EventStates
-from claim_check_ops.discovery import deployments
-from claim_check_ops.discovery.inventory import (
-    DeployedFunction,
-    DeploymentNotFound,
-    Inventory,
-    NoDeployment,
-    current_inventory,
-)
-from claim_check_ops.discovery.start_check import CannotStart, StartCheck, as_invoked, reading_settings_of
+from claim_check_ops.discovery.catalog import Catalog, Target, only
+from claim_check_ops.discovery.components import Consumer
+from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound, Inventory, NoDeployment
+from claim_check_ops.discovery.start_check import CannotStart, StartCheck, as_invoked
 from claim_check_ops.operations.events.attempts import Baseline
 from claim_check_ops.operations.status.causes import recorded_error
-from claim_check_ops.shell.terminal import counted, echo
+from claim_check_ops.shell.text import counted
 
 if TYPE_CHECKING:
     from claim_check.inbox import InboxStore
@@ -41,7 +38,6 @@ if TYPE_CHECKING:
 _QUEUE_URL = ProducerSettings.variable("queue_url")
 _POLL_SECONDS = 0.25
 _OUTCOME_POLLING = Backoff(base=0.1, cap=2)
-_NOT_SEEN = EventState(status="not-seen")
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,44 +58,40 @@ class Awaited:
     start: StartCheck
     name: str
     inbox: InboxStore
-    before: EventState = _NOT_SEEN
-    service: str | None = None
-    is_subscriber: bool = False
+    before: EventState
+    service: str | None
+    is_subscriber: bool
 
 
 def awaited_behind(
-    destination: str,
-    environment: Mapping[str, str],
-    *,
-    function: str | None,
-    consumer: str | None,
-    pipeline: str | None = None,
-    choices: Sequence[str] = (),
+    catalog: Catalog, destination: str, target: Target, *, first: Event, by_pipeline: bool, choices: Sequence[str]
 ) -> Awaited:
     """Find the consumer that receives the events published to a queue, topic, or event bus.
 
-    ``choices`` are the subscribers to suggest if ``consumer`` is needed but missing.
+    ``by_pipeline`` says whether ``--pipeline`` chose the destination. ``choices`` are the subscribers to suggest if the
+    target must name one.
 
     Raises:
         InvalidSetting: The consumer can't be determined.
     """
-    is_own_destination = environment.get(_QUEUE_URL, destination) == destination
-    own_consumer = environment.get(StateSettings.variable("consumer"))
-    if own_consumer and pipeline is not None and function is None and _QUEUE_URL not in environment:
-        readers = [one for one in current_inventory().functions if one.is_consumer and one.queue_url == destination]
-        names = {one.variables[deployments.CONSUMER_VARIABLE] for one in readers}
+    variables = catalog.environment
+    is_own_destination = variables.get(_QUEUE_URL, destination) == destination
+    own_consumer = variables.get(StateSettings.variable("consumer"))
+    if own_consumer and by_pipeline and target.function is None and _QUEUE_URL not in variables:
+        readers = Consumer.among(one for one in catalog.inventory.functions if one.queue_url == destination)
+        names = {reader.short_name for reader in readers}
         is_own_destination = not names or own_consumer in names  # the variables may describe another pipeline
-    variables = environment
     service = None
-    if not (function is None and is_own_destination and own_consumer and consumer in {None, own_consumer}):
-        with reading_settings_of("The consumer"):
-            settings = _consumer_behind(destination, environment, function=function, consumer=consumer, choices=choices)
+    if not (target.function is None and is_own_destination and own_consumer and target.name in {None, own_consumer}):
+        settings = _consumer_behind(catalog, destination, target, choices).settings
         variables = StateSettings.to_environment(consumer=settings.consumer, table=settings.inbox_table)
         service = settings.service
     found = StateSettings.from_environment(variables)
     inbox = wiring.inbox_table(found.table)
-    start = StartCheck(partial(_function_of, found, destination, function))
-    return Awaited(EventStates(inbox.state_row, consumer=found.consumer), start, found.consumer, inbox, service=service)
+    states = EventStates(inbox.state_row, consumer=found.consumer)
+    start = StartCheck(partial(_function_of, found, destination, target.function))
+    before = states.get(str(first.idempotency_key or first.message_id), tenant_id=first.tenant_id)
+    return Awaited(states, start, found.consumer, inbox, before, service, is_subscriber=destination.startswith("arn:"))
 
 
 def _function_of(states: StateSettings, destination: str, named: str | None) -> DeployedFunction | None:
@@ -114,43 +106,37 @@ def _function_of(states: StateSettings, destination: str, named: str | None) -> 
     return None
 
 
-def _consumer_behind(
-    destination: str,
-    environment: Mapping[str, str],
-    *,
-    function: str | None,
-    consumer: str | None,
-    choices: Sequence[str],
-) -> ConsumerSettings:
-    inventory = current_inventory()
+def _consumer_behind(catalog: Catalog, destination: str, target: Target, choices: Sequence[str]) -> Consumer:
     is_topic = destination.startswith("arn:")
-    if consumer is not None:
-        named = deployments.consumer_settings(inventory, environment, consumer=consumer)
-        if not is_topic and named.queue_url != destination:
-            raise DeploymentNotFound(f"Consumer {consumer} does not read {destination}. Fix: omit --consumer")
+    if target.name is not None:
+        named = catalog.one(Consumer, Target(name=target.name))
+        if not is_topic and named.function.queue_url != destination:
+            raise DeploymentNotFound(f"Consumer {target.name} does not read {destination}. Fix: omit --consumer")
         return named
-    if function is not None:
+    if target.function is not None:
         with suppress(NoDeployment):  # the function may be a producer
-            named = deployments.consumer_settings(inventory, environment, function=function)
-            if is_topic or named.queue_url == destination:
+            named = catalog.one(Consumer, target)
+            if is_topic or named.function.queue_url == destination:
                 return named
     if is_topic:
         fix = "name one with --consumer" + (f", such as {' or '.join(choices)}" if choices else "")
         raise DeploymentNotFound(f"A topic or an event bus can have several consumers. Fix: {fix}")
-    consumers = deployments.consumers_of(inventory, destination, environment)
+    consumers = catalog.consumers_of(destination)
     if not consumers:
         raise NoDeployment(
             f"No Lambda function consumes {destination}, and no stack has a worker for it. Fix: set the variables of "
             "pipeline.state_environment(), or omit --wait"
         )
-    return consumers[0]
+    return only(consumers)
 
 
-def outcomes(awaited: Awaited, events: Iterable[Published], *, seconds: float) -> Iterator[EventState]:
+def outcomes(
+    awaited: Awaited, events: Iterable[Published], *, seconds: float, on_failed_attempt: Callable[[str], None]
+) -> Iterator[EventState]:
     """Wait for each event in turn to be completed or dead-lettered, and yield its state.
 
     ``seconds`` limits the total wait. After that, the remaining events are yielded in their current state.
-    The first failed attempt of the event that is being awaited is printed to standard error.
+    ``on_failed_attempt`` receives a line about the first failed attempt of the event that is being awaited.
 
     Raises:
         CannotStart: The consumer's function can't start. This is raised after every state has been yielded.
@@ -163,7 +149,7 @@ def outcomes(awaited: Awaited, events: Iterable[Published], *, seconds: float) -
                 _wait_until_seen(awaited, event, deadline)
             except CannotStart as error:
                 failure = error
-        yield awaited.states.get(event) if failure else _wait_until_done(awaited, event, deadline)
+        yield awaited.states.get(event) if failure else _wait_until_done(awaited, event, deadline, on_failed_attempt)
     if failure is not None:
         raise failure
 
@@ -177,7 +163,9 @@ def _wait_until_seen(awaited: Awaited, event: Published, deadline: Deadline) -> 
         time.sleep(min(_POLL_SECONDS, deadline.remaining()))
 
 
-def _wait_until_done(awaited: Awaited, event: Published, deadline: Deadline) -> EventState:
+def _wait_until_done(
+    awaited: Awaited, event: Published, deadline: Deadline, report: Callable[[str], None]
+) -> EventState:
     """Poll through any inbox outage, and return the event's last known state."""
     runtime = Runtime()
     polls = count(1)
@@ -188,7 +176,7 @@ def _wait_until_done(awaited: Awaited, event: Published, deadline: Deadline) -> 
         try:
             state = awaited.states.get(event)
             if not (is_reported or is_last) and (error := _failed_attempt(awaited, event, state)):
-                echo(f"{event.message_id}  attempt failed, still waiting: {error}", err=True)
+                report(f"{event.message_id}  attempt failed, still waiting: {error}")
                 is_reported = True
         except Unavailable:
             if is_last and state is None:
@@ -212,9 +200,9 @@ def _failed_attempt(awaited: Awaited, event: Published, state: EventState) -> st
         row = awaited.inbox.rows([key]).get(key)
     except ReadRefused:
         return f"{state.code or 'unknown error'} (for details, this command needs permission to read whole inbox rows)"
-    if row is None or row.state == "COMPLETED" or row.last_code in {PAUSED, RERUN}:
+    if row is None or row.is_completed or row.last_outcome in {Status.PAUSED, Status.REOPENED}:
         return state.code
-    return recorded_error(row) if row.last_code else ErrorCode.HANDLER_CRASHED
+    return recorded_error(row) if row.last_error else ErrorCode.HANDLER_CRASHED
 
 
 def _ended_attempts(state: EventState) -> int:

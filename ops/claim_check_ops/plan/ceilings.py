@@ -12,7 +12,7 @@ from claim_check.spec.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, MAX_CONCURRENCY
 from claim_check_ops.plan.limits import concurrency_setting
-from claim_check_ops.shell.terminal import format_duration
+from claim_check_ops.shell.text import format_duration
 
 if TYPE_CHECKING:
     from claim_check_ops.plan.workload import Workload

@@ -28,4 +28,4 @@ def name_account(*queue_urls: str) -> None:
     options = running_command().options
     if options.get("--dry-run") and not options.get("--json"):
         for label in dict.fromkeys(map(account_label, queue_urls)):
-            terminal.echo(f"In {label}.", err=True)
+            terminal.warn(f"In {label}.")

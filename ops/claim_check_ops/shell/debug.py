@@ -9,7 +9,7 @@ import botocore.session
 
 from claim_check_ops.shell.aws import without_credentials
 from claim_check_ops.shell.progress_line import progress_hidden
-from claim_check_ops.shell.terminal import printable
+from claim_check_ops.shell.text import printable
 
 
 def print_requests(session: botocore.session.Session) -> None:

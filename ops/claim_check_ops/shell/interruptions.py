@@ -39,5 +39,5 @@ def reporting_interruption(command: str) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        terminal.echo(interruption_text(command), err=True)
+        terminal.warn(interruption_text(command))
         raise

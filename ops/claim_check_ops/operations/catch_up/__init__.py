@@ -1,1 +1,1 @@
-"""``claim-check catch-up``, which enqueues uploaded files that a consumer was never notified about."""
+"""Enqueues uploaded files that a consumer was never notified about. Start at `findings.catch_up`."""

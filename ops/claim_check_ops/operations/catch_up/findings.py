@@ -1,20 +1,29 @@
-"""Builds the report of ``claim-check catch-up``, which looks for uploaded files that the consumer never received."""
+"""Runs a catch-up, and reports what it found."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, get_args
+from collections.abc import Callable, Iterator
+from functools import cache, partial
+from itertools import accumulate
+from typing import Final, get_args
 
+from claim_check.aws import wiring
+from claim_check.aws.s3 import S3ObjectStore
+from claim_check.aws.session import shared
+from claim_check.aws.sqs import SqsQueue
+from claim_check.errors import ReadRefused
 from claim_check.handler.progress import START_FILE_OVER
-from claim_check.settings import DEDUPLICATING_MODES
+from claim_check.inbox import Inbox
+from claim_check.runtime import Runtime
+from claim_check.settings import DEDUPLICATING_MODES, ConsumerSettings, ProducerSettings
+from claim_check_ops.discovery.former_retention import former_retention_of
+from claim_check_ops.discovery.inventory import DeploymentNotFound, current_inventory
+from claim_check_ops.discovery.producer_lookup import producer_output
 from claim_check_ops.operations.catch_up.missed_files import CatchUp, File, State
 from claim_check_ops.operations.events.republishing import IF_FILES_ARE_SHARED
-from claim_check_ops.shell import terminal
+from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import counted
-
-if TYPE_CHECKING:
-    from claim_check.settings import ConsumerSettings
+from claim_check_ops.shell.text import counted, iso
 
 _BEFORE_RECORDS: Final = (
     "Warning: some missed files are older than the inbox's first record of their location, {0}. If you have renamed "
@@ -29,6 +38,53 @@ _HELD_BACK: Final = (
 )
 
 
+def catch_up(
+    settings: ConsumerSettings,
+    *,
+    prefix: str,
+    since: float | None,
+    loading_since: float | None,
+    dry_run: bool,
+    on_file: Callable[[File], None],
+    on_warning: Callable[[str], None],
+    on_progress: Callable[[str], None],
+) -> Findings:
+    """Compare a consumer's files with its inbox. Unless it's a dry run, then enqueue the missed ones."""
+    store = wiring.inbox_table(settings.inbox_table)
+    run = CatchUp(
+        settings=settings,
+        s3=shared().s3,
+        inbox=store,
+        queue=SqsQueue(shared().sqs),
+        runtime=Runtime(),
+        objects=S3ObjectStore(shared().s3, _head_checksums=False),  # a checksum would need the bucket's KMS key
+        prefix=prefix,
+        after=since,
+        loading_since=loading_since,
+        queue_created_at=cache(partial(_created_at, settings.queue_url)),
+        former_retention=cache(partial(former_retention_of, settings)),
+        has_fair_queues=cache(partial(_has_fair_queues, settings)),
+        on_warning=on_warning,
+    )
+    findings = Findings(run)
+    for files in run.pages():
+        for file in files:
+            findings.add(file)
+            if file.is_counted:
+                on_file(file)
+        on_progress(f"Compared {counted(sum(findings.counts.values()), 'file')}")
+    if not dry_run and findings.has_work:  # a second pass, so that all warnings come first
+        inbox = Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds)
+        for enqueued in accumulate(run.repair(inbox)):
+            on_progress(f"Enqueued {counted(enqueued, 'file')}")
+    if since is not None and since > run.runtime.now():
+        findings.warn(
+            "Warning: --since is in the future, so this says nothing about the files uploaded so far. "
+            "Fix: pass an earlier time; without an offset it is in UTC"
+        )
+    return findings
+
+
 class Findings:
     """Counts files by their state.
 
@@ -36,7 +92,8 @@ class Findings:
         needs_attention: Whether the user's tables may still lack data after the missed files are enqueued.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, run: CatchUp) -> None:
+        self._run = run
         self.counts: dict[str, int] = dict.fromkeys(get_args(State), 0)
         self.needs_attention = False
         self._expiring = 0
@@ -47,8 +104,9 @@ class Findings:
         self._has_unfinished_upload = False
         """Whether an unfinished file is in a location where another upload would be a new event."""
 
-    def add(self, file: File, run: CatchUp) -> None:
-        """Count a file, and print any warning about it immediately."""
+    def add(self, file: File) -> None:
+        """Count a file, and give any warning about it immediately."""
+        run = self._run
         self._expiring += file.is_expiring
         if not file.is_counted:
             return
@@ -58,7 +116,7 @@ class Findings:
         self.needs_attention |= file.state == "overwritten" and not run.was_gone_before_loading(file)
         self.needs_attention |= file.state in {"tooOld", "skipped", "changed", "archived"}
         if run.may_have_been_loaded(file):
-            self.warn(_BEFORE_RECORDS.format(terminal.iso(run.first_row_at(file.location) or 0)))
+            self.warn(_BEFORE_RECORDS.format(iso(run.first_row_at(file.location) or 0)))
         if run.is_held_back(file):
             self._held_back += 1
             self.warn(_HELD_BACK)
@@ -69,16 +127,18 @@ class Findings:
         return bool(self.counts["missed"] or self._expiring)
 
     def warn(self, warning: str) -> None:
-        """Print a warning once, and keep it for the JSON."""
+        """Give a warning once, and keep it for the JSON."""
         if warning not in self._warnings:
             self._warnings.append(warning)
-            terminal.echo(warning, err=True)
+            self._run.on_warning(warning)
 
     def document(self) -> dict[str, object]:
         """Return the fields for the ``--json`` output."""
-        return {**self.counts, "expiring": self._expiring, "warnings": [*self._warnings, *self._about_forgotten()]}
+        warnings = [*self._warnings, *self._about_forgotten()]
+        since = iso(self._run.remembered_since())
+        return {**self.counts, "expiring": self._expiring, "warnings": warnings, "rememberedSince": since}
 
-    def sentences(self, settings: ConsumerSettings, remembered_since: str, *, dry_run: bool) -> Iterator[str]:
+    def sentences(self, *, dry_run: bool) -> Iterator[str]:
         """Yield a paragraph for each kind of finding."""
         counts = self.counts
         total = sum(counts.values())
@@ -90,13 +150,13 @@ class Findings:
         yield summary
         if counts["unfinished"]:
             unfinished = counted(counts["unfinished"], "is in progress or has failed", "are in progress or have failed")
-            yield f"{unfinished}; see `{suggest('inbox list', consumer=settings.service)}`."
+            yield f"{unfinished}; see `{suggest('inbox list', consumer=self._run.settings.service)}`."
         if self._has_unfinished_upload:
             yield (
                 "To correct a dead-lettered file, use `claim-check dlq replace`: "
                 "uploading it again creates a new event, which repeats what a partial load has committed."
             )
-        yield from self._problems(remembered_since)
+        yield from self._problems(iso(self._run.remembered_since()))
         yield from self._about_forgotten()
         if self._expiring:
             outcome = "To remember them forever, add --go." if dry_run else "They are now remembered forever."
@@ -147,3 +207,19 @@ class Findings:
                 "after that, select it with --prefix, and pass the time as --loading-since; otherwise exclude older "
                 "files with --since."
             )
+
+
+def _has_fair_queues(settings: ConsumerSettings) -> bool:
+    try:
+        variables = producer_output(current_inventory(), settings.service, settings.queue_url)
+    except DeploymentNotFound as error:  # permission to read the stack is optional
+        current_inventory().report_left_out(f"Warning: If the pipeline sets fair_queues, it's ignored. {error}")
+        return False
+    return variables.get(ProducerSettings.variable("fair_queues")) == "true"
+
+
+def _created_at(queue_url: str) -> float:
+    try:
+        return get_queue(shared().sqs, queue_url).created_at
+    except ReadRefused:  # this permission is optional
+        return 0.0

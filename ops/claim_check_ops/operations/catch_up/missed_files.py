@@ -5,7 +5,8 @@ A run saves no progress. The inbox detects a file that is enqueued twice, so you
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -18,8 +19,8 @@ from claim_check.drops.file_rows import KnownFile, adopt, look_up, needs_adoptio
 from claim_check.drops.notifications import claim_of_stored, event_of, is_folder
 from claim_check.drops.repeated_uploads import why_not_replaced
 from claim_check.errors import AccessDenied, InvalidSetting, LostLease, Unavailable
-from claim_check.inbox import SKIPPED
-from claim_check.inbox.rows import is_abandoned_load
+from claim_check.inbox import Status
+from claim_check.inbox.rows import NEVER
 from claim_check.messages.delivery import OutgoingMessage
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
@@ -30,10 +31,8 @@ from claim_check.retry import Retry
 from claim_check.settings import DEDUPLICATING_MODES
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS
-from claim_check_ops.operations.catch_up.location_rows import LocationRows
-from claim_check_ops.operations.events.lookup import is_given_up
 from claim_check_ops.operations.events.republishing import IF_FILES_ARE_SHARED
-from claim_check_ops.shell import terminal
+from claim_check_ops.shell.text import iso
 
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
@@ -154,6 +153,32 @@ class _Replacements:
         return times
 
 
+class LocationRows:
+    """What the inbox rows of a drop location's files show about its history. Times are in epoch seconds.
+
+    Attributes:
+        first_seen_at: When the oldest row was first written, or None if there are no rows.
+        shortest_retention: The shortest retention that a row was given, in seconds.
+        current_retention_since: When a row was first given the current retention, or infinity if no row has that
+            retention.
+    """
+
+    def __init__(self, rows: Iterable[InboxRow], *, retention: float) -> None:
+        """``retention`` is the current one. A completed row shows the one it was given: its TTL minus its time."""
+        self.first_seen_at: float | None = None
+        self.shortest_retention = retention
+        self.current_retention_since = math.inf
+        for row in rows:
+            self.first_seen_at = min(filter(None, (self.first_seen_at, row.first_seen_at)), default=None)
+            if not row.is_completed or row.ttl == NEVER:  # commands change the TTL of unfinished rows
+                continue
+            given = row.ttl - row.updated_at
+            if math.isclose(given, retention, abs_tol=1):  # TTLs are rounded to whole seconds
+                self.current_retention_since = min(self.current_retention_since, row.updated_at)
+            else:
+                self.shortest_retention = min(self.shortest_retention, given)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CatchUp:
     """Finds and enqueues missed files. Times are in epoch seconds.
@@ -182,6 +207,7 @@ class CatchUp:
     queue_created_at: Callable[[], float] = lambda: 0.0
     former_retention: Callable[[], float] | None = None
     has_fair_queues: Callable[[], bool] = lambda: False
+    on_warning: Callable[[str], None] = lambda _: None
     _rows: dict[DropLocation, LocationRows] = field(default_factory=dict, init=False)
 
     def pages(self) -> Iterator[list[File]]:
@@ -318,7 +344,7 @@ class CatchUp:
             )
         if self.loading_since < self.remembered_since():
             raise InvalidSetting(
-                f"--loading-since: the inbox only remembers files since {terminal.iso(self.remembered_since())}, so "
+                f"--loading-since: the inbox only remembers files since {iso(self.remembered_since())}, so "
                 f"older ones may have been loaded. Fix: leave it out, and {_UPLOAD_AGAIN}"
             )
         if len(locations) > 1 and any(self.first_row_at(location) is not None for location in locations):
@@ -329,11 +355,11 @@ class CatchUp:
                 f"them apart, {_UPLOAD_AGAIN}"
             )
         if len(locations) > 1:
-            terminal.echo(_SEVERAL_LOCATIONS.format(len(locations)), err=True)
+            self.on_warning(_SEVERAL_LOCATIONS.format(len(locations)))
         first_row_at = self.first_row_at(locations[0])
         if first_row_at is not None and first_row_at < self.loading_since - _MARGIN_SECONDS:
             raise InvalidSetting(
-                f"--loading-since: a file of this location was already received at {terminal.iso(first_row_at)}. Fix: "
+                f"--loading-since: a file of this location was already received at {iso(first_row_at)}. Fix: "
                 "pass the time when load_from was first deployed for it"
             )
 
@@ -418,15 +444,15 @@ class CatchUp:
         if row is None:
             row = _row_under_other_option(file, found)
         elif isinstance(file.claim, ComparedClaim) and file.known.has_other_content and not found:
-            return "changed" if why_not_replaced(row) or is_abandoned_load(row) else "missed"
+            return "changed" if why_not_replaced(row) or row.is_abandoned_load else "missed"
         if row is None and not file.is_current:
             return "overwritten"
         if row is None:
             is_missed = self._would_have_row(self._earliest_load(file)) and not self._may_have_lost_row(file)
             return "missed" if is_missed else "tooOld"
-        if row.state != "COMPLETED":
-            return "skipped" if is_abandoned_load(row) else "unfinished"
-        return "skipped" if row.last_code == SKIPPED and row.position.items else "loaded"
+        if not row.is_completed:
+            return "skipped" if row.is_abandoned_load else "unfinished"
+        return "skipped" if row.status is Status.SKIPPED and row.position.items else "loaded"
 
     def _earliest_load(self, file: File) -> float:
         return max(file.written_at, self.loading_since or 0)
@@ -489,7 +515,7 @@ def _row_under_other_option(file: File, candidates: Sequence[InboxRow]) -> Inbox
     if row is None or file.is_current:
         return row
     is_of_earlier_upload = row.updated_at + 1 < file.written_at  # S3 can round a time up to the second
-    was_loaded = row.state == "COMPLETED" and not is_given_up(row)  # otherwise, an operator may have updated the row
+    was_loaded = row.is_completed and not row.is_given_up  # otherwise, an operator may have updated the row
     return row if was_loaded and not is_of_earlier_upload else None
 
 

@@ -2,40 +2,51 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain, islice, product
 from typing import Any, Final, TypeAlias, TypeVar, get_args
 from urllib.parse import urlsplit
 
+from botocore.exceptions import BotoCoreError, ClientError
+
 from claim_check.aws.session import shared
 from claim_check.aws.wiring import inbox_table, outbox_table
 from claim_check.dynamodb.inbox import DynamoDbInbox
-from claim_check.inbox import Inbox, InboxRow
-from claim_check.inbox.rows import event_key, is_erased, is_rejection, unknown_state_of
+from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.inbox import Inbox, InboxReader, InboxRow, Status
 from claim_check.outbox.rows import OutboxRow, OutboxStore
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, WebhookSettings
-from claim_check.spec.object_keys import key_hash, parse_object_key, tenant_prefix
+from claim_check.spec.object_keys import is_name, key_hash, parse_object_key, tenant_prefix
 from claim_check.spec.tables import OutboxState, is_database_url
-from claim_check.states.lookup import idempotency_keys
+from claim_check.states.query import idempotency_keys
 from claim_check.webhooks import delivery_id
 from claim_check.webhooks.table import DynamoDbEndpoints
-from claim_check_ops.discovery.deployments import CHECK_ACCOUNT, settings_of
-from claim_check_ops.discovery.inventory import DeployedFunction, NoDeployment, unreadable, why_unreadable
+from claim_check_ops.discovery.catalog import CHECK_ACCOUNT, discover
+from claim_check_ops.discovery.inventory import (
+    DeployedFunction,
+    Inventory,
+    NoDeployment,
+    WorkersUnknown,
+    settings_of,
+    unreadable,
+    why_unreadable,
+)
+from claim_check_ops.operations.dlq.inbox_copies import export_command
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.others import Kind, Owner, needed_payloads, owners_of
-from claim_check_ops.operations.erase.rejected import rejected_rows
-from claim_check_ops.operations.erase.report import ErasureReport
-from claim_check_ops.operations.erase.senders import note_payload, senders_locations
-from claim_check_ops.operations.events.lookup import EventIds
+from claim_check_ops.operations.erase.report import ErasureReport, note_payload, payloads_left, senders_locations
+from claim_check_ops.operations.events.lookup import END_OF_TIME, EventIds
 from claim_check_ops.operations.events.originals import object_of_row
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.shell import aws, terminal
-from claim_check_ops.shell.account_label import name_account
+from claim_check_ops.shell import aws
+from claim_check_ops.shell.text import counted, iso
 
 _BATCH: Final = 100
 _PREFIXES_PER_PAGE: Final = 50
@@ -48,12 +59,57 @@ Store: TypeAlias = tuple[str, Iterator[int]]
 """A store's name, and an iterator that deletes one batch on each step and yields the number of items in it."""
 
 
-class Erasure:
-    """Deletes a tenant's data from the stores that the given Lambda functions and workers use.
+def prepare(report: ErasureReport, ids: Sequence[str], stack: str | None) -> Erasure:
+    """Find the functions and workers whose data is to be erased, and report what the search couldn't cover."""
+    if not is_name(report.tenant_id):
+        raise InvalidSetting(f"--tenant {report.tenant_id!r}: must be 1 to 128 letters, digits and . _ -")
+    catalog = discover()
+    inventory = catalog.inventory
+    own = catalog.functions(stack)
+    others: list[DeployedFunction] | None = None
+    if stack is None and catalog.is_limited_by_shell():
+        others = []
+        report.not_reached.append(
+            "consumers, outboxes, archives, and webhook endpoints that your shell's CLAIM_CHECK_* variables don't "
+            "name. Fix: to search the whole account and Region, unset those variables and start with a dry run"
+        )
+    else:
+        try:
+            inventory.workers(stack)
+        except WorkersUnknown as error:
+            report.not_deleted.append(f"the data of workers, if there are any. {error}")
+    nested = []
+    if stack is not None:
+        nested = inventory.nested_stacks(stack)
+        others = _other_stacks(inventory, own)
+    report.not_reached += [f"nested stack {name}. Fix: run this command again with --stack {name}" for name in nested]
+    inventory.report_updating_stacks()
+    try:
+        return Erasure(report, ids, own, other_functions=others)
+    except NoDeployment:
+        if not nested:
+            raise
+        raise NoDeployment(
+            f"Stack {stack} has no consumer. Fix: pass one of its nested stacks as --stack: {', '.join(nested)}"
+        ) from None
 
-    The erasure covers either all of the tenant's events or only those with the given IDs. A dry run only counts the
-    items.
-    """
+
+def _other_stacks(inventory: Inventory, own: list[DeployedFunction]) -> list[DeployedFunction]:
+    """Return the functions and workers of other stacks, or raise if some can't be read."""
+    buckets = set[str]().union(*owners_of(own).values())
+    inventory.reject_outdated(lambda other: any(map(other.mentions, buckets)))
+    stopped = "Nothing was deleted, because another stack may need the same payloads."
+    try:
+        others = [function for function in (*inventory.functions, *inventory.workers()) if function not in own]
+    except WorkersUnknown as error:
+        raise InvalidSetting(f"{stopped} {error}") from None
+    if unknown := unreadable(others):
+        raise InvalidSetting(f"{stopped} {why_unreadable(*unknown)}")
+    return others
+
+
+class Erasure:
+    """Deletes a tenant's data, or the events with the given IDs, from the stores of some functions and workers."""
 
     def __init__(
         self,
@@ -75,33 +131,35 @@ class Erasure:
         self._selection = Selection(tenants=[report.tenant_id], ids=ids)
         self._ids = {identity: [identity] for identity in ids}  # `_webhooks` adds the IDs of each event's deliveries
         self._found_hashes: set[str] = set()
-        self._consumers = settings_of(ConsumerSettings, functions)
+        self.consumers = settings_of(ConsumerSettings, functions)
         self._unreadable = unreadable(functions)
-        if not self._consumers and not self._unreadable:
+        if not self.consumers and not self._unreadable:
             raise NoDeployment(f"No consumer is deployed in {aws.location()}. Fix: {CHECK_ACCOUNT}")
-        name_account(*(one.queue_url for one in self._consumers))
         self._owners = owners_of(functions)
         self._others = owners_of(other_functions or ())
         for owner in self._owners:
             self._others.pop(owner, None)
         self._left_to_others = report.not_deleted if other_functions is None else report.not_reached
         report.not_deleted += [f"any data of {one.name}. {why_unreadable(one)}" for one in self._unreadable]
-        report.not_reached += senders_locations(self._consumers, report.tenant_id)
+        report.not_reached += senders_locations(self.consumers, report.tenant_id)
         report.not_reached += _archives_across_stacks(functions, other_functions or ())
 
-    def stores(self) -> Iterator[Store]:
-        """Yield the stores that the functions use, in the order in which their data must be deleted."""
+    def stores(self, on_scan: Callable[[str], None] = lambda _: None) -> Iterator[Store]:
+        """Yield the stores that the functions use, in the order in which their data must be deleted.
+
+        ``on_scan`` receives the cost of any table scans, before they begin.
+        """
         yield from self._webhooks()
         self._report.event_hashes = sorted(self._selection.event_ids.hashes)
-        if not self._consumers:  # a producer's or an outbox's data is erased only together with a consumer's
+        if not self.consumers:  # a producer's or an outbox's data is erased only together with a consumer's
             return
         if not self._selection.ids:
-            self._announce_scans()
+            on_scan(self._cost_of_scans())
         for table in self._tables("outbox"):
             yield f"outbox {urlsplit(table).path}", self._outbox(table)
         for table in self._tables("inbox"):
             yield f"inbox {urlsplit(table).path}", self._inbox(table)
-        blocking = {(one.inbox_table, one.consumer): one for one in self._consumers if one.dlq_url is None}
+        blocking = {(one.inbox_table, one.consumer): one for one in self.consumers if one.dlq_url is None}
         for consumer in blocking.values():
             yield f"rejected messages of {consumer.consumer}", self._rejected(consumer)
         yield from self._dead_letters()
@@ -109,6 +167,23 @@ class Erasure:
         for bucket in sorted(buckets.union(*self._owners.values())):  # last, as messages need their payloads
             yield f"payloads in {bucket}", self._payloads(bucket)
             yield f"unfinished uploads to {bucket}", self._uploads(bucket)
+
+    def run(self, stores: Iterable[Store], on_progress: Callable[[str], None]) -> None:
+        """Delete from each store, and complete the report. After Ctrl-C, it shows what was deleted, but has no end."""
+        report = self._report
+        with suppress(KeyboardInterrupt):
+            for store, numbers in stores:
+                report.deleted[store] += 0
+                try:
+                    with aws.expiry_as_aws_error():
+                        for number in numbers:
+                            report.deleted[store] += number
+                            on_progress(f"{store}: {report.deleted[store]}")
+                except (ClaimCheckError, ClientError, BotoCoreError) as error:
+                    report.not_deleted.append(f"{store}: {type(error).__name__}: {aws.without_credentials(str(error))}")
+            report.ended_at = iso(time.time())
+            report.unmatched_ids = self.ids_not_found()
+        report.not_deleted += payloads_left(report)
 
     def ids_not_found(self) -> list[str]:
         """Return the IDs that matched nothing in the stores that have been read."""
@@ -153,13 +228,11 @@ class Erasure:
     def _tables(self, kind: Kind) -> list[str]:
         return sorted({owner.table for owner in self._owners if owner.kind == kind})
 
-    def _announce_scans(self) -> None:
+    def _cost_of_scans(self) -> str:
         names = {owner.table for owner in self._owners if not is_database_url(owner.table)}
         tables = [shared().dynamodb.describe_table(TableName=name)["Table"] for name in names]
         units = sum(table["TableSizeBytes"] for table in tables) // _READ_UNIT_BYTES
-        terminal.echo(
-            f"Scanning {terminal.counted(len(tables), 'DynamoDB table')} (read request units: {units:,})", err=True
-        )
+        return f"Scanning {counted(len(tables), 'DynamoDB table')} (read request units: {units:,})"
 
     def _selection_in(self, kind: Kind, table: str) -> Selection:
         names = [owner.name for owner in self._owners if (owner.kind, owner.table) == (kind, table)]
@@ -191,7 +264,7 @@ class Erasure:
                 unknown.append(row.key)
         if unknown:
             self._report.not_deleted.append(
-                f"{terminal.counted(len(unknown), 'item')} in {table} can't be identified as outbox rows, such as "
+                f"{counted(len(unknown), 'item')} in {table} can't be identified as outbox rows, such as "
                 f"{unknown[0]}. Fix: check them, and delete the tenant's data yourself. They may be your "
                 "application's own items"
             )
@@ -206,14 +279,14 @@ class Erasure:
         rows = self._candidates(selection, store.rows, by_tenant)
         # A consumer stores a message in its row again if the message could outlive the row. No message lives longer
         # than twice the inbox TTL, so an erased row with that TTL stays empty.
-        seconds = 2 * max(consumer.inbox_ttl_seconds for consumer in self._consumers)
+        seconds = 2 * max(consumer.inbox_ttl_seconds for consumer in self.consumers)
         inboxes = {name: Inbox(store, consumer=name, ttl_seconds=seconds) for name in selection.consumers}
-        own = self._own_rows((row for row in rows if not is_erased(row)), selection, "inbox", table)
+        own = self._own_rows((row for row in rows if row.status is not Status.ERASED), selection, "inbox", table)
         rows = self._noting_payloads(self._known_rows(own))
         yield from self._each(rows, lambda row: inboxes[row.consumer].erase(row))
         if outbox_keys:
             self._left_to_others.append(
-                f"{terminal.counted(len(outbox_keys), 'outbox row')} in {table}, such as {outbox_keys[0]}. Fix: if "
+                f"{counted(len(outbox_keys), 'outbox row')} in {table}, such as {outbox_keys[0]}. Fix: if "
                 "you passed --stack or set CLAIM_CHECK_* variables, start with a dry run without them. Otherwise, no "
                 "deployed outbox uses this table, so delete the tenant's outbox items yourself"
             )
@@ -223,18 +296,18 @@ class Erasure:
         inbox = Inbox(store, consumer=settings.consumer, ttl_seconds=2 * settings.inbox_ttl_seconds)
         rows = list(rejected_rows(store, settings, self._selection, self._report))
         for row in rows:
-            self._note_row_key(event_key(row))
+            self._note_row_key(row.event_key)
         yield from self._each(rows, inbox.erase)
 
     def _noting_payloads(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:
         for row in rows:
-            note_payload(self._report, self._consumers, *object_of_row(row))
+            note_payload(self._report, self.consumers, *object_of_row(row))
             yield row
 
     def _known_rows(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:
         """Yield the rows whose state this version of the CLI recognizes, and report the other rows as not deleted."""
         for row in rows:
-            if error := unknown_state_of(row):
+            if error := row.version_error:
                 self._report.not_deleted.append(f"{row.key}: {error}")
             else:
                 yield row
@@ -270,7 +343,7 @@ class Erasure:
             if row.payload_bucket is not None:
                 self._others[owner].add(row.payload_bucket)
         self._left_to_others += [
-            f"{terminal.counted(count, f'{owner.kind} row')} of {owner.name} in {urlsplit(table).path}. "
+            f"{counted(count, f'{owner.kind} row')} of {owner.name} in {urlsplit(table).path}. "
             f"Fix: run this command again with the --stack or the environment variables of {owner.name}"
             for owner, count in sorted(left.items())
         ]
@@ -281,7 +354,7 @@ class Erasure:
         jobs = settings_of(DeadLetterSettings, self._functions)
         archives = {job.dlq_url: job.archive_bucket for job in jobs if job.archive_bucket}
         by_dlq = defaultdict[str, dict[str, ConsumerSettings]](dict)
-        for consumer in self._consumers:
+        for consumer in self.consumers:
             if consumer.dlq_url:
                 by_dlq[consumer.dlq_url][consumer.queue_url] = consumer
         for url, consumers in by_dlq.items():
@@ -315,7 +388,7 @@ class Erasure:
                 self._report.not_deleted.append(f"{what}: {error['Code']}")
             yield len(objects) - len(errors)
         self._report.not_deleted += [
-            f"{terminal.counted(count, 'payload')} in {bucket} that {name} still needs. Fix: erase its data, too"
+            f"{counted(count, 'payload')} in {bucket} that {name} still needs. Fix: erase its data, too"
             for name, count in sorted(kept.items())
         ]
 
@@ -384,6 +457,35 @@ def _owner_of(row: InboxRow | OutboxRow) -> str:
     string enum appeared in the key as ``Class.MEMBER``.
     """
     if isinstance(row, InboxRow):
-        return row.consumer if is_rejection(row) else row.key.partition("#")[0]
+        return row.consumer if row.is_rejection else row.key.partition("#")[0]
     name = row.key.rsplit("#", 2)[0]
     return row.destination if row.destination and "." in name else name
+
+
+def rejected_rows(
+    inbox: InboxReader, settings: ConsumerSettings, selection: Selection, report: ErasureReport
+) -> Iterator[InboxRow]:
+    """Yield the inbox rows that match ``selection`` and hold a message that the consumer rejected.
+
+    These rows are keyed by SQS message ID, so a lookup by tenant or event ID would miss them. This function therefore
+    reads the whole table.
+
+    A row can't be matched if its tenant is unknown, or if ``selection`` has IDs and the row's event ID is unknown. If
+    such a row holds a message, it is listed in ``report.not_reached``, so that the operator can check it.
+    """
+    blocking = inbox.open_rows(settings.consumer, state="FAILED")
+    skipped = inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)
+    for row in chain(blocking, skipped):
+        if not row.is_rejection or row.tenant_id not in {None, report.tenant_id}:
+            continue
+        if row.tenant_id is not None and not selection.ids:
+            continue  # erased with the tenant's other rows
+        if row.event_fingerprint:
+            if selection.has_key(row.event_key):
+                yield row
+        elif not row.kept_message.is_missing:
+            report.not_reached.append(
+                f"the copy of rejected message {row.sqs_message_id}, whose {'event ID' if row.tenant_id else 'tenant'} "
+                f"is unknown. If it is not received again, it expires at {iso(row.ttl)}. "
+                f"To check it: `{export_command(row, settings)}`"
+            )

@@ -12,13 +12,12 @@ from claim_check.messages.delivery import Delivery, queue_name
 from claim_check.settings import ForeignMessages
 from claim_check_ops.operations.dlq.queue import WINDOW, DeadLetterQueue, Source, backlog_of, is_at_limit
 from claim_check_ops.operations.dlq.views import why_unseen
-from claim_check_ops.operations.erase.report import ErasureReport
-from claim_check_ops.operations.erase.senders import note_payload
+from claim_check_ops.operations.erase.report import ErasureReport, note_payload
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.originals import object_of_message
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import counted
+from claim_check_ops.shell.text import counted
 
 
 def erase_messages(

@@ -8,14 +8,12 @@ from dataclasses import dataclass
 from typing import Literal
 
 from claim_check.aws.wiring import inbox_table, outbox_table
-from claim_check.inbox import InboxRow
-from claim_check.inbox.rows import is_erased
+from claim_check.inbox import InboxRow, Status
 from claim_check.outbox.rows import OutboxRow
 from claim_check.settings import ConsumerSettings, RelaySettings
 from claim_check.spec.object_keys import parse_object_key
 from claim_check.spec.tables import inbox_key_of_hash
-from claim_check_ops.discovery.deployments import settings_of
-from claim_check_ops.discovery.inventory import DeployedFunction
+from claim_check_ops.discovery.inventory import DeployedFunction, settings_of
 
 Kind = Literal["inbox", "outbox"]
 
@@ -70,5 +68,5 @@ def _needs_payload(row: InboxRow | OutboxRow | None) -> bool:
     Even a completed event needs its payload, for reruns and for derived data.
     """
     if isinstance(row, InboxRow):
-        return not is_erased(row)
+        return row.status is not Status.ERASED
     return row is not None and row.state != "DISCARDED"

@@ -1,14 +1,16 @@
-"""The report that lists what ``claim-check erase`` deleted and what it left."""
+"""What an erasure deleted, and what it left, such as payloads in the buckets of other producers, who own them."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from importlib.metadata import version
 from typing import Final
 
-from claim_check_ops.shell import terminal
+from claim_check.settings import ConsumerSettings
+from claim_check_ops.shell.text import counted, iso
 
 _NOT_REACHED: Final = (
     "messages in flight or in queues",
@@ -35,10 +37,49 @@ class ErasureReport:
     tenant_id: str
     event_hashes: list[str] = field(default_factory=list)
     dry_run: bool
-    started_at: str = field(default_factory=lambda: terminal.iso(time.time()))
+    started_at: str = field(default_factory=lambda: iso(time.time()))
     ended_at: str | None = None
     deleted: Counter[str] = field(default_factory=Counter)
     not_deleted: list[str] = field(default_factory=list)
     not_reached: list[str] = field(default_factory=lambda: list(_NOT_REACHED))
     unmatched_ids: list[str] = field(default_factory=list)
     senders_objects: set[tuple[str, str]] = field(default_factory=set)
+
+
+def senders_locations(consumers: Iterable[ConsumerSettings], tenant_id: str) -> list[str]:
+    """Return a report line for each S3 prefix where another producer may have stored the tenant's payloads."""
+    locations: set[tuple[str, str]] = set()
+    for consumer in consumers:
+        if consumer.foreign is not None:
+            locations.update(consumer.foreign.locations(tenant_id))
+        locations.update((drop.bucket, drop.prefix) for drop in consumer.load_from if drop.tenant_id == tenant_id)
+    return [
+        f"objects that another producer has stored in s3://{bucket}/{prefix}" for bucket, prefix in sorted(locations)
+    ]
+
+
+def note_payload(
+    report: ErasureReport, consumers: Iterable[ConsumerSettings], bucket: str | None, key: str | None
+) -> None:
+    """Add an erased event's payload to the report if it's in another producer's bucket."""
+    if bucket is None or key is None:
+        return
+    if any(_is_senders_bucket(bucket, consumer) for consumer in consumers):
+        report.senders_objects.add((bucket, key))
+
+
+def _is_senders_bucket(bucket: str, consumer: ConsumerSettings) -> bool:
+    if consumer.foreign is not None and bucket in consumer.foreign.bucket_names:
+        return True
+    return any(drop.bucket == bucket for drop in consumer.load_from)
+
+
+def payloads_left(report: ErasureReport) -> list[str]:
+    """Return a report line for each bucket that still holds payloads of the erased events."""
+    counts = Counter(bucket for bucket, _ in report.senders_objects)
+    return [
+        f"{counted(count, 'payload')} in {bucket}, which belongs to another producer. Fix: send its owner the object "
+        "keys to delete. List them with --reveal before or together with --go, which removes them from the inbox. In a "
+        "versioned bucket, the owner must delete the versions that hold these payloads"
+        for bucket, count in sorted(counts.items())
+    ]

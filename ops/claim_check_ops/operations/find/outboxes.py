@@ -9,18 +9,19 @@ from typing import TYPE_CHECKING
 from claim_check.aws import wiring
 from claim_check.outbox.rows import own_destinations
 from claim_check.spec import tables
-from claim_check_ops.operations.find.consumers import domain_ref_in
+from claim_check_ops.operations.find.descriptions import domain_ref_in
 from claim_check_ops.operations.find.results import FoundEvent
 from claim_check_ops.shell.suggestions import suggest
 
 if TYPE_CHECKING:
     from claim_check.outbox.rows import OutboxRow
-    from claim_check.settings import RelaySettings
+    from claim_check_ops.discovery.components import Outbox
     from claim_check_ops.operations.find.reading import Reading
 
 
-def search_outbox(reading: Reading, settings: RelaySettings, *, name: str, option: str) -> list[FoundEvent]:
-    """Return an outbox's matching events, including sent ones. ``option`` selects the outbox in suggested commands."""
+def search_outbox(reading: Reading, outbox: Outbox) -> list[FoundEvent]:
+    """Return an outbox's matching events, including sent ones."""
+    settings, name = outbox.settings, outbox.name
     selection = reading.selection
     rows: dict[str, OutboxRow] = {}
 
@@ -47,7 +48,7 @@ def search_outbox(reading: Reading, settings: RelaySettings, *, name: str, optio
         for row in meter.each(changed):
             add(row)
     reading.note_expiry(name, settings.ttl_seconds)
-    events = [_event(row, name, option) for row in rows.values()]
+    events = [_event(row, name, outbox.selector) for row in rows.values()]
     return reading.in_range(name, events, command=suggest(*reading.any_time))
 
 

@@ -14,7 +14,7 @@ from claim_check.errors import ClaimCheckError
 from claim_check_ops.discovery.former_retention import DEFAULT_PLAN_SECONDS
 from claim_check_ops.operations.find.results import FoundEvent, Gap
 from claim_check_ops.shell.aws import explained
-from claim_check_ops.shell.terminal import counted, format_duration, iso
+from claim_check_ops.shell.text import counted, format_duration, iso
 
 if TYPE_CHECKING:
     from claim_check_ops.operations.dlq.queue import Sample

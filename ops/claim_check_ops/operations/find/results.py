@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
+
+from claim_check_ops.operations.events.loads import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import counted
 
 NOT_RECEIVED: Final = "NOT_RECEIVED"
 """The state of a dropped file that has no inbox row, because its notification is still queued or was lost."""
@@ -23,6 +27,12 @@ TOO_OLD: Final = "TOO_OLD"
 
 LEFT_DLQ: Final = "no longer in the DLQ"
 """The start of the note on a dead-lettered event whose message has expired or was purged."""
+
+_RERUN_FIRST: Final = (
+    "To correct the file of an event that is no longer in the DLQ, first send the event again with `{}` "
+    "or, if the inbox has no copy, as the note beside its state says. Once it's "
+    "back in the DLQ, use `claim-check dlq replace`."
+)
 
 _FINISHED: Final = frozenset({"COMPLETED", "SKIPPED", "ERASED", "DELETED", "SENT", "DISCARDED", TOO_OLD})
 
@@ -142,3 +152,26 @@ class SearchResult:
     def complete(self) -> bool:
         """Whether every store was read in full. If not, there may be matching events that aren't listed."""
         return not any(gap.kind in {"failed", "cut"} for gap in self.gaps)
+
+    @property
+    def partial_loads(self) -> list[str]:
+        """Advice for partly loaded events. It depends on whether uploading a file again resumes the same event."""
+        sentences = []
+        for by_name, warning, remedy in ((False, SENT_AGAIN, LOADED_TWICE), (True, OTHER_NAME, UPLOAD_AGAIN)):
+            if partial := [event for event in self.events if event.committed_items and event.once_per_name == by_name]:
+                is_in_dlq = any(event.state == "DEAD_LETTERED" and not event.has_left_dlq for event in partial)
+                advice = remedy if is_in_dlq else warning
+                if any(event.has_left_dlq for event in partial):
+                    advice += f" {_RERUN_FIRST.format(suggest('inbox rerun --id ID --go'))}"
+                subject = "file" if by_name else "event"
+                count = counted(len(partial), f"{subject} is", f"{subject}s are")
+                sentences.append(f"{count} partly loaded, with items committed. {advice}")
+        return sentences
+
+
+def is_named(address: str | None, names: Collection[str]) -> bool:
+    """Return whether any name equals the file's ``s3://`` address, its key, or the last segments of its key."""
+    if address is None:
+        return False
+    path = "/" + address.removeprefix("s3://").partition("/")[2]
+    return any(name == address or path.endswith(f"/{name}") for name in names)

@@ -7,28 +7,26 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from difflib import SequenceMatcher
+from functools import partial
 from itertools import islice
 from typing import Final
 
 from claim_check.aws import wiring
 from claim_check.errors import ClaimCheckError
-from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
-from claim_check_ops.discovery import deployments
+from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, UNNAMED, Target, discover
+from claim_check_ops.discovery.components import Consumer, Ingest, Outbox
 from claim_check_ops.discovery.inventory import Inventory, WorkersUnknown, unreadable, why_unreadable
-from claim_check_ops.discovery.start_check import reading_settings_of
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.operations.find.caveats import caveats_among
 from claim_check_ops.operations.find.consumers import ConsumerSearch
-from claim_check_ops.operations.find.files import read_files
+from claim_check_ops.operations.find.files import read_files, stray_files
 from claim_check_ops.operations.find.outboxes import search_outbox
 from claim_check_ops.operations.find.reading import Reading
-from claim_check_ops.operations.find.results import FoundEvent, Gap, SearchResult
-from claim_check_ops.operations.find.strays import stray_files
+from claim_check_ops.operations.find.results import NOT_RECEIVED, FoundEvent, Gap, SearchResult, is_named
 from claim_check_ops.shell.suggestions import suggest
 
 MAX_ROWS: Final = 200_000
@@ -41,16 +39,13 @@ _OTHER_TENANTS: Final = 5
 
 
 def search(
-    inventory: Inventory,
-    environment: Mapping[str, str],
+    target: Target = UNNAMED,
     *,
     tenants: Collection[str] = (),
     ids: Collection[str] = (),
     types: Collection[str] = (),
     since: float | None = None,
     before: float | None = None,
-    consumer: str | None = None,
-    function: str | None = None,
     max_rows: int = MAX_ROWS,
     on_progress: Callable[[str], object] = lambda _: None,
     receive: Callable[..., Sample] = DeadLetterQueue.sample,
@@ -80,24 +75,22 @@ def search(
     consumers: list[ConsumerSearch] = []
     searched: list[str] = []
     events: list[FoundEvent] = []
-    for kind, (deployed, *_) in deployments.deployed(inventory, environment, function=function, consumer=consumer):
-        option = deployments.selector(kind, deployed)
-        with reading_settings_of(deployed.deployed_name or "Your shell"):
-            is_searched = kind in {ConsumerSettings, RelaySettings, IngestSettings}
-            settings = kind.from_environment(deployed.variables) if is_searched else None
-        if isinstance(settings, ConsumerSettings):
-            consumers.append(ConsumerSearch(reading=reading, settings=settings, option=option))
-        elif isinstance(settings, RelaySettings):
-            searched.append(settings.service or settings.name)
-            events += search_outbox(reading, settings, name=searched[-1], option=option)
-        elif isinstance(settings, IngestSettings):
-            reading.gaps.append(_ingest_gap(settings, option))
-    if consumer is None and function is None and ConsumerSettings.variable("consumer") not in environment:
-        _check_inventory(reading, inventory)
-    if deployments.is_limited_by_shell(environment, function=function, consumer=consumer):
-        reading.gaps.append(Gap(kind="elsewhere", place="", text=deployments.LIMITED_BY_SHELL))
-    events += _search_consumers(reading, consumers, inventory, {} if function else environment)
-    events += stray_files(reading, consumers, _possible_names(ids, events))
+    catalog = discover()
+    for component in catalog.all(target):
+        if isinstance(component, Consumer):
+            consumers.append(ConsumerSearch(reading, component.settings, component.selector))
+        elif isinstance(component, Outbox):
+            searched.append(component.name)
+            events += search_outbox(reading, component)
+        elif isinstance(component, Ingest):
+            reading.gaps.append(_ingest_gap(component))
+    if catalog.is_limited_by_shell(target):
+        reading.gaps.append(Gap(kind="elsewhere", place="", text=LIMITED_BY_SHELL))
+    elif target.is_empty:
+        _check_inventory(reading, catalog.inventory)
+    events += _search_consumers(reading, consumers, partial(catalog.archive_bucket, target=target))
+    known = {identity for event in events for identity in event.ids}  # finding a name can list a whole bucket
+    events += stray_files(reading, consumers, [identity for identity in ids if identity not in known])
     return SearchResult(
         events=sorted(_with_domain_refs(events), key=lambda event: event.time, reverse=True),
         gaps=reading.gaps,
@@ -107,19 +100,10 @@ def search(
     )
 
 
-def _possible_names(ids: Collection[str], events: Iterable[FoundEvent]) -> list[str]:
-    """Return the ``--id`` values that matched no event, and so may be the names of uploaded files.
-
-    Finding a file by name can require listing a whole bucket, so the caller does that only for these values.
-    """
-    known = {identity for event in events for identity in event.ids}
-    return [identity for identity in ids if identity not in known]
-
-
-def _ingest_gap(settings: IngestSettings, option: str) -> Gap:
-    text = f"An ingest has no tenants or events, so the objects of s3://{settings.bucket} were not searched."
-    command = suggest("ingest reconcile", selector=option)
-    return Gap(kind="elsewhere", place=settings.service or settings.name, text=text, command=command, hint="ingest")
+def _ingest_gap(ingest: Ingest) -> Gap:
+    text = f"An ingest has no tenants or events, so the objects of s3://{ingest.settings.bucket} were not searched."
+    command = suggest("ingest reconcile", selector=ingest.selector)
+    return Gap(kind="elsewhere", place=ingest.name, text=text, command=command, hint="ingest")
 
 
 def _check_inventory(reading: Reading, inventory: Inventory) -> None:
@@ -133,7 +117,7 @@ def _check_inventory(reading: Reading, inventory: Inventory) -> None:
 
 
 def _search_consumers(
-    reading: Reading, consumers: Sequence[ConsumerSearch], inventory: Inventory, environment: Mapping[str, str]
+    reading: Reading, consumers: Sequence[ConsumerSearch], archive_of: Callable[[str], str | None]
 ) -> list[FoundEvent]:
     """Search each consumer's queue, then its inbox, and then its dead-letter queue.
 
@@ -149,8 +133,7 @@ def _search_consumers(
         settings = consumer.settings
         if settings.dlq_url is not None:
             with reading.part(consumer.name, "the dead-letter queue"):
-                archive = deployments.archive_bucket(inventory, environment, settings.dlq_url)
-                consumer.read_dead_letters(archive, with_rows=settings.inbox_table in readable)
+                consumer.read_dead_letters(archive_of(settings.dlq_url), with_rows=settings.inbox_table in readable)
         if settings.inbox_table in readable:
             read_files(consumer, wiring.inbox_table(settings.inbox_table), all_locations=all_locations)
     return [event for consumer in consumers for event in consumer.events()]
@@ -210,3 +193,42 @@ def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> lis
         return max(SequenceMatcher(None, tenant.lower(), name.lower()).ratio() for name in unknown)
 
     return sorted(sorted(seen - wanted), key=similarity, reverse=True)[:_OTHER_TENANTS]
+
+
+def caveats_among(gaps: Sequence[Gap], events: Sequence[FoundEvent], selection: Selection) -> list[Gap]:
+    """Return the gaps that could explain why an event is missing, or why a file hasn't been received.
+
+    That's all of them if the search found no events, or if any requested ID has no match.
+    """
+    matches = [[event for event in events if _has_id(event, identity)] for identity in selection.ids]
+    if not events or not all(matches):
+        return list(gaps)
+    if matches:
+        return [gap for gap in gaps if any(_matters_to_id(gap, some) for some in matches)]
+    return [gap for gap in gaps if _matters_to_list(gap, selection)]
+
+
+def _has_id(event: FoundEvent, identity: str) -> bool:
+    is_idempotency_key = event.row_key is not None and Selection(ids=[identity]).has_key(event.row_key)
+    return identity in event.ids or is_idempotency_key or is_named(event.file, [identity])
+
+
+def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
+    """Return whether a gap matters although an ID has matches, since its event may also be in another place.
+
+    If every match is an uploaded file, the search can't have missed a consumer, because files are listed from S3.
+    """
+    here = [event for event in matches if event.place == gap.place]
+    could_be_missing = not here and not all(event.file for event in matches)
+    if gap.kind == "waiting":
+        return could_be_missing or any(event.state == NOT_RECEIVED for event in here)
+    if gap.expired_before is not None:
+        return could_be_missing and min(event.first_seen_at for event in matches) < gap.expired_before
+    return gap.kind not in {"no tenant", "no id"} and gap.hint is None
+
+
+def _matters_to_list(gap: Gap, selection: Selection) -> bool:
+    """Return whether a gap matters without ``--id``. A tenant may have uploaded a file to the wrong location."""
+    if gap.hint == "location":
+        return bool(selection.tenants)
+    return gap.hint != "ingest"

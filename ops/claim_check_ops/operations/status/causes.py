@@ -10,7 +10,6 @@ from functools import reduce
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import ErrorCode
-from claim_check.inbox.rows import last_reason
 from claim_check_ops.operations.events.dead_letters import QUOTED, redacted
 from claim_check_ops.operations.status.model import Cause
 from claim_check_ops.shell.error_texts import common_text
@@ -32,14 +31,14 @@ def inbox_causes(rows: Iterable[InboxRow], *, estimated: bool = False) -> tuple[
     """Return the most frequent errors in inbox rows, with object keys and URLs redacted."""
     errors = []
     for row in rows:
-        code, text = last_reason(row)
-        errors.append((code, redacted(row) or "") if code == row.last_code else (code, text))
+        code, text = row.failure
+        errors.append((code, redacted(row) or "") if code == row.display.code else (code, text))
     return _most_frequent(errors, estimated=estimated)
 
 
 def recorded_error(row: InboxRow) -> str:
     """Return the error of a row's last failed attempt, even if the next attempt has started."""
-    (cause,) = inbox_causes([replace(row, state="FAILED")])
+    (cause,) = inbox_causes([row.released()])
     return cause.error
 
 

@@ -15,17 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check.aws.webhooks import deliver
 from claim_check.errors import WAITING, ErrorCode
-from claim_check.inbox.rows import (
-    DELETED,
-    PAUSED,
-    RERUN,
-    is_dead_letter,
-    is_of_file,
-    is_overdue,
-    is_paused,
-    is_stuck,
-    is_waiting,
-)
+from claim_check.inbox import Status
 from claim_check.messages.delivery import is_fifo
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
@@ -33,7 +23,6 @@ from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check_ops.operations.events.republishing import how_to_finish
 from claim_check_ops.operations.events.row_advice import MAY_BE_MOVED, blocks_its_group
-from claim_check_ops.operations.status import next_steps
 from claim_check_ops.operations.status.causes import extrapolated, inbox_causes, outbox_causes
 from claim_check_ops.operations.status.facts import (
     MAX_ROWS,
@@ -42,14 +31,13 @@ from claim_check_ops.operations.status.facts import (
     Alarm,
     FailedRead,
     FunctionFacts,
-    LockHolder,
     Metrics,
     OutboxFacts,
     QueueFacts,
 )
 from claim_check_ops.operations.status.model import Finding, RetryNote
 from claim_check_ops.shell.suggestions import suggest, suggest_aws
-from claim_check_ops.shell.terminal import counted, format_duration, iso
+from claim_check_ops.shell.text import counted, format_duration, iso
 
 if TYPE_CHECKING:
     from claim_check.inbox import InboxRow
@@ -112,7 +100,7 @@ def failed_invocations(metrics: Metrics, function: str) -> Iterator[Finding]:
     """Report recent invocations that ended with a function error, such as a timeout."""
     if errors := sum(metrics.errors[function]):
         what = f"{counted(round(errors), 'invocation')} failed in the last {WINDOW_MINUTES} minutes"
-        yield Finding(what, next_steps.read_log(function))
+        yield Finding(what, read_log(function))
 
 
 def loop_stopped_by_lambda(metrics: Metrics, function: str) -> Iterator[Finding]:
@@ -120,7 +108,7 @@ def loop_stopped_by_lambda(metrics: Metrics, function: str) -> Iterator[Finding]
     if dropped := sum(metrics.dropped_invocations[function]):
         yield Finding(
             f"the handler triggers itself: Lambda stopped {counted(round(dropped), 'invocation')}",
-            next_steps.read_log(function),
+            read_log(function),
         )
 
 
@@ -136,6 +124,7 @@ def check_queue(facts: QueueFacts) -> Iterator[Finding]:
     yield from no_worker_polls(facts)
     yield from skipped_message(facts)
     yield from stalled(facts)
+    most_in_one_state = max(Counter(row.display.state for row in facts.rows).values(), default=0)
     for check in (
         stuck_messages,
         lost_messages,
@@ -146,22 +135,21 @@ def check_queue(facts: QueueFacts) -> Iterator[Finding]:
         paused_loads,
         waiting_handlers,
     ):
-        yield from _as_lower_bounds(check(facts), facts.rows)
+        yield from _as_lower_bounds(check(facts), most_in_one_state)
     yield from old_messages(facts)
     yield from backlog(facts)
     yield from dead_lettered_messages(facts)
     yield from archived_dead_letters(facts)
     yield from moved_messages(facts)
-    yield from _as_lower_bounds(expired_dead_letters(facts), facts.dead_rows)
+    yield from _as_lower_bounds(expired_dead_letters(facts), len(facts.dead_rows))
 
 
-def _as_lower_bounds(findings: Iterable[Finding], rows: Iterable[InboxRow | OutboxRow]) -> Iterator[Finding]:
+def _as_lower_bounds(findings: Iterable[Finding], rows_read: int) -> Iterator[Finding]:
     """Yield the findings, rewording their counts as "at least N" if there may be more rows than were read."""
-    is_sample = max(Counter(row.state for row in rows).values(), default=0) >= MAX_ROWS
     for finding in findings:
         what = re.sub(r"(?=\d)", "at least ", finding.what, count=1)
         remark = f"(only {MAX_ROWS:,} rows of each state were read)"
-        yield replace(finding, what=f"{what} {remark}") if is_sample else finding
+        yield replace(finding, what=f"{what} {remark}") if rows_read >= MAX_ROWS else finding
 
 
 def running_redrives(redrives: Iterable[Running], selector: str) -> Iterator[Finding]:
@@ -171,15 +159,11 @@ def running_redrives(redrives: Iterable[Running], selector: str) -> Iterator[Fin
 
 
 def files_do_not_arrive(facts: QueueFacts) -> Iterator[Finding]:
-    """Report faults that stop files uploaded to a drop location from reaching the queue.
-
-    If the bucket's notifications or rules can't be read, the finding is only a note, because the permissions to read
-    them are optional.
-    """
+    """Report faults that stop uploaded files from reaching the queue. A part that can't be read is only a note."""
     for fault in facts.route_faults:
         yield Finding(fault.text, fault.command, severity="problem" if fault.is_certain else "note")
     if any(fault.is_certain for fault in facts.route_faults):
-        command = suggest("catch-up", selector=facts.functions.selector)
+        command = facts.functions.suggest("catch-up")
         yield Finding("uploads are being missed; load them after you repair their route", command, severity="note")
 
 
@@ -193,22 +177,18 @@ def handler_triggers_itself(facts: QueueFacts) -> Iterator[Finding]:
     if facts.waiting and triggered >= threshold:
         yield Finding(
             f"the handler triggers itself: it published to its own queue for {triggered:,.0f} messages",
-            next_steps.read_log(facts.functions.first, facts.functions.selector),
+            _own_log(facts),
         )
 
 
 def no_worker_polls(facts: QueueFacts) -> Iterator[Finding]:
-    """Report that messages are waiting and no worker is polling the queue.
-
-    For the first 5 minutes, the finding's severity is "note" instead of "problem", because a worker could still be
-    starting.
-    """
+    """Report that messages are waiting and no worker polls. At first it's a note, because one may be starting."""
     minutes = _minutes_without_worker(facts)
     if not minutes:
         return
     duration = f"{'at least ' if minutes >= WINDOW_MINUTES else ''}{counted(minutes, 'minute')}"
     what = f"no worker has polled for {duration}, and {_messages_are(facts.waiting or 0)} waiting"
-    command = next_steps.revive_worker(facts.log_group, facts.functions.selector)
+    command = revive_worker(facts.log_group, facts.functions.selector)
     if minutes < _WORKER_START_MINUTES:
         yield Finding(f"{what}; one may be starting", command, severity="note")
     else:
@@ -256,7 +236,7 @@ def stalled(facts: QueueFacts) -> Iterator[Finding]:
         if _may_await_skipped_message(facts):
             what += f"; if you just skipped one, its group continues within {DEFAULT_BACKOFF.cap / 60:.0f} minutes"
             what += ", unless the handler asked for a longer delay"
-        yield Finding(what, next_steps.read_log(facts.functions.first, facts.functions.selector))
+        yield Finding(what, _own_log(facts))
 
 
 def _have_waited(facts: QueueFacts, minutes: int) -> bool:
@@ -278,14 +258,14 @@ def stuck_messages(facts: QueueFacts) -> Iterator[Finding]:
             command += f" --stuck-after {facts.stuck_after:.15g}"
         yield Finding(
             f"{_messages_are(len(stuck))} stuck",
-            suggest(command, selector=facts.functions.selector),
+            facts.functions.suggest(command),
             causes=inbox_causes(stuck),
             messages=len(stuck),
         )
 
 
 def _stuck_rows(facts: QueueFacts) -> list[InboxRow]:
-    return [row for row in facts.rows if is_stuck(row, facts.now, after_seconds=facts.stuck_after)]
+    return [row for row in facts.rows if row.is_stuck(facts.now, after_seconds=facts.stuck_after)]
 
 
 def lost_messages(facts: QueueFacts) -> Iterator[Finding]:
@@ -302,11 +282,11 @@ def lost_messages(facts: QueueFacts) -> Iterator[Finding]:
         is_confirmed = bool(_rows_without_messages(facts, at=reported_at, messages=depth))
     left = f"only {counted(facts.waiting, 'message')}" if facts.waiting else "no message"
     what = f"{counted(len(rows), 'unfinished event has', 'unfinished events have')} {left} left in the queue"
-    remedies = dict.fromkeys(how_to_finish(row) for row in sorted(rows, key=is_of_file))
+    remedies = dict.fromkeys(how_to_finish(row) for row in sorted(rows, key=attrgetter("is_of_file")))
     advice = f". Fix: if it was purged, {'. For a dropped file, '.join(remedies)}"
     yield Finding(
         what + (advice if is_confirmed else ", by SQS's approximate count; check again in a few minutes"),
-        suggest("inbox list", selector=facts.functions.selector),
+        facts.functions.suggest("inbox list"),
         severity="problem" if is_confirmed else "note",
         causes=inbox_causes(rows),
         messages=len(rows),
@@ -327,7 +307,7 @@ def _rows_without_messages(facts: QueueFacts, *, at: float, messages: float | No
     if messages is None or (facts.settings.dlq_url and facts.dead is None):
         return []
     stuck = {row.key for row in _stuck_rows(facts)}
-    idle = [row for row in facts.rows if row.key not in stuck and is_stuck(row, at, after_seconds=_COUNT_LAG_SECONDS)]
+    idle = [row for row in facts.rows if row.key not in stuck and row.is_stuck(at, after_seconds=_COUNT_LAG_SECONDS)]
     return idle if messages + (facts.dead or 0) < len(idle) / 2 else []
 
 
@@ -340,16 +320,16 @@ def handler_hangs(facts: QueueFacts) -> Iterator[Finding]:
     """Report messages whose lease has expired, or whose last attempt crashed or hit its deadline."""
     if _stuck_rows(facts):
         return  # reported by `stuck_messages`
-    if count := sum(_did_not_return(row) or is_overdue(row, facts.now) for row in facts.rows):
+    if count := sum(_did_not_return(row) or row.is_overdue(facts.now) for row in facts.rows):
         yield Finding(
             f"the handler hangs or crashes on {counted(count, 'message')}",
-            suggest("inbox list", selector=facts.functions.selector),
+            facts.functions.suggest("inbox list"),
         )
 
 
 def _did_not_return(row: InboxRow) -> bool:
-    code_predates_redrive = row.redriven and row.state == "IN_PROGRESS" and row.attempts <= 1
-    return row.last_code in _HANDLER_DID_NOT_RETURN and not code_predates_redrive
+    code_predates_redrive = row.redriven and row.status is Status.RUNNING and row.attempts <= 1
+    return row.last_error is not None and row.last_error.code in _HANDLER_DID_NOT_RETURN and not code_predates_redrive
 
 
 def blocked_groups(facts: QueueFacts) -> Iterator[Finding]:
@@ -360,7 +340,7 @@ def blocked_groups(facts: QueueFacts) -> Iterator[Finding]:
     if blocking := _blocking_rows(facts):
         yield Finding(
             f"{counted(len(blocking), 'message group is', 'message groups are')} blocked",
-            suggest("inbox list --state FAILED", selector=facts.functions.selector),
+            facts.functions.suggest("inbox list --state FAILED"),
             causes=inbox_causes(blocking),
             messages=len(blocking),
         )
@@ -371,7 +351,7 @@ def _blocking_rows(facts: QueueFacts) -> list[InboxRow]:
 
 
 def _failed_rows(facts: QueueFacts) -> list[InboxRow]:
-    return [row for row in facts.rows if row.state == "FAILED" and not is_paused(row) and row.last_code != RERUN]
+    return [row for row in facts.rows if row.status in {Status.FAILED, Status.WAITING}]
 
 
 def retried_messages(facts: QueueFacts) -> Iterator[Finding]:
@@ -382,7 +362,7 @@ def retried_messages(facts: QueueFacts) -> Iterator[Finding]:
     if retried := [row for row in _rows_with_messages(facts, _failed_rows(facts)) if row.key not in reported]:
         yield RetryNote(
             f"{counted(len(retried), 'message')} failed and will be retried",
-            suggest("inbox list --state FAILED", selector=facts.functions.selector),
+            facts.functions.suggest("inbox list --state FAILED"),
             severity="note",
             causes=inbox_causes(retried),
             messages=len(retried),
@@ -391,13 +371,13 @@ def retried_messages(facts: QueueFacts) -> Iterator[Finding]:
 
 def running_retries(facts: QueueFacts) -> Iterator[Finding]:
     """Yield a note about failed messages whose next attempt is running."""
-    running = [row for row in facts.rows if row.state == "IN_PROGRESS" and not is_overdue(row, facts.now)]
-    if retried := [row for row in running if row.attempts > 1 and row.last_code not in {PAUSED, RERUN, WAITING}]:
+    running = [row for row in facts.rows if row.status is Status.RUNNING and not row.is_overdue(facts.now)]
+    if retried := [row for row in running if row.attempts > 1 and row.last_outcome in {None, Status.FAILED}]:
         yield RetryNote(
             f"{_messages_are(len(retried))} being retried now",
-            suggest("inbox list --state IN_PROGRESS", selector=facts.functions.selector),
+            facts.functions.suggest("inbox list --state IN_PROGRESS"),
             severity="note",
-            causes=inbox_causes(replace(row, state="FAILED") for row in retried),
+            causes=inbox_causes(row.released() for row in retried),
             messages=len(retried),
         )
 
@@ -407,22 +387,22 @@ def waiting_handlers(facts: QueueFacts) -> Iterator[Finding]:
     if waiting := _rows_with_messages(facts, _waiting_rows(facts)):
         yield Finding(
             f"{_messages_are(len(waiting))} waiting at the handler's request",
-            suggest("inbox list", reason=WAITING, selector=facts.functions.selector),
+            facts.functions.suggest("inbox list", reason=WAITING),
             severity="note",
         )
 
 
 def _waiting_rows(facts: QueueFacts) -> list[InboxRow]:
     blocking = {row.key for row in _blocking_rows(facts)}  # a handler's own error can have the same code
-    return [row for row in facts.rows if is_waiting(row) and row.key not in blocking]
+    return [row for row in facts.rows if row.status is Status.WAITING and row.key not in blocking]
 
 
 def paused_loads(facts: QueueFacts) -> Iterator[Finding]:
     """Yield a note about paused loads, which resume when their messages are next delivered."""
-    if paused := _rows_with_messages(facts, filter(is_paused, facts.rows)):
+    if paused := _rows_with_messages(facts, (row for row in facts.rows if row.status is Status.PAUSED)):
         yield Finding(
             f"{counted(len(paused), 'load is', 'loads are')} paused until the next delivery",
-            suggest("inbox list --reason Paused", selector=facts.functions.selector),
+            facts.functions.suggest("inbox list --reason Paused"),
             severity="note",
         )
 
@@ -437,7 +417,7 @@ def old_messages(facts: QueueFacts) -> Iterator[Finding]:
     age = facts.oldest_seconds or 0
     if not facts.waiting or age <= facts.stuck_after or facts.continues_by is not None:
         return
-    command = next_steps.read_log(facts.functions.first, facts.functions.selector)
+    command = _own_log(facts)
     if facts.functions.first is None and facts.leased >= facts.waiting:
         yield Finding(f"{counted(facts.waiting, 'long job is', 'long jobs are')} running", command, severity="note")
     else:
@@ -471,8 +451,8 @@ def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
     """
     if not facts.dead:
         return
-    command = suggest("dlq list", selector=facts.functions.selector)
-    rows = sorted((row for row in facts.dead_rows if row.last_code != DELETED), key=attrgetter("updated_at"))
+    command = facts.functions.suggest("dlq list")
+    rows = sorted((row for row in facts.dead_rows if row.status is not Status.DELETED), key=attrgetter("updated_at"))
     causes = inbox_causes(rows[-facts.dead :], estimated=len(rows) > facts.dead)
     is_sample = len(facts.dead_rows) >= MAX_ROWS
     if is_sample and facts.dead <= len(facts.dead_rows):
@@ -488,16 +468,16 @@ def archived_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
         at_least = "at least " if facts.archived >= MAX_ROWS else ""
         messages = counted(facts.archived, "dead-lettered message is", "dead-lettered messages are")
         bucket = None if isinstance(facts.settings, ConsumerSettings) else facts.archive_bucket  # an ingest's is opt-in
-        command = suggest("dlq list", selector=facts.functions.selector, archive_bucket=bucket)
+        command = facts.functions.suggest("dlq list", archive_bucket=bucket)
         yield Finding(f"{at_least}{messages} waiting in the archive", command, severity="note")
 
 
 def moved_messages(facts: QueueFacts) -> Iterator[Finding]:
     """Yield a note if there are idle events, and more dead letters than the consumer has recorded."""
-    recorded = sum(row.last_code != DELETED for row in facts.dead_rows)
+    recorded = sum(row.status is not Status.DELETED for row in facts.dead_rows)
     has_others = len(facts.dead_rows) < MAX_ROWS and (facts.dead or 0) + (facts.archived or 0) > recorded
-    if has_others and any(is_stuck(row, facts.now, after_seconds=_COUNT_LAG_SECONDS) for row in facts.rows):
-        yield Finding(MAY_BE_MOVED, suggest("dlq list --messages", selector=facts.functions.selector), severity="note")
+    if has_others and any(row.is_stuck(facts.now, after_seconds=_COUNT_LAG_SECONDS) for row in facts.rows):
+        yield Finding(MAY_BE_MOVED, facts.functions.suggest("dlq list --messages"), severity="note")
 
 
 def expired_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
@@ -507,7 +487,7 @@ def expired_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
     """
     if facts.dlq is None:
         return
-    ages = [facts.now - row.updated_at for row in facts.dead_rows if is_dead_letter(row) and row.ttl > facts.now]
+    ages = [facts.now - row.updated_at for row in facts.dead_rows if row.is_dead_letter and row.ttl > facts.now]
     count = sum(age >= facts.dlq.retention_seconds for age in ages) - (facts.archived or 0)
     if count > 0:
         events = counted(count, "dead-lettered event was", "dead-lettered events were")
@@ -515,7 +495,7 @@ def expired_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
         command = f"find --before {iso(facts.now - facts.dlq.retention_seconds + 1)}"
         yield Finding(
             f"{events} never processed, and {fate}",
-            suggest(command, selector=facts.functions.selector),
+            facts.functions.suggest(command),
             severity="note",
         )
 
@@ -530,9 +510,9 @@ def _messages_are(count: int) -> str:
 def check_outbox(facts: OutboxFacts) -> Iterator[Finding]:
     """Yield all findings about an outbox."""
     yield from check_functions(facts.functions)
-    yield from _as_lower_bounds(failed_outbox_rows(facts), facts.failed_rows)
-    yield from _as_lower_bounds(late_outbox_rows(facts), facts.pending_rows)
-    yield from _as_lower_bounds(retried_outbox_rows(facts), facts.pending_rows)
+    yield from _as_lower_bounds(failed_outbox_rows(facts), len(facts.failed_rows))
+    yield from _as_lower_bounds(late_outbox_rows(facts), len(facts.pending_rows))
+    yield from _as_lower_bounds(retried_outbox_rows(facts), len(facts.pending_rows))
 
 
 def failed_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
@@ -540,7 +520,7 @@ def failed_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
     if failed := facts.failed_rows:
         yield Finding(
             f"{counted(len(failed), 'committed message')} cannot be sent",
-            suggest("outbox list", selector=facts.functions.selector),
+            facts.functions.suggest("outbox list"),
             causes=outbox_causes(failed),
             messages=len(failed),
         )
@@ -551,7 +531,7 @@ def late_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
     if late := [row for row in facts.pending_rows if is_left_unsent(row, facts.now)]:
         yield Finding(
             _not_sent(len(late)),
-            suggest("outbox list --state PENDING", selector=facts.functions.selector),
+            facts.functions.suggest("outbox list --state PENDING"),
             causes=outbox_causes(late),
             messages=len(late),
         )
@@ -562,7 +542,7 @@ def retried_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
     if retried := [row for row in facts.pending_rows if row.last_code and not is_left_unsent(row, facts.now)]:
         yield RetryNote(
             f"{counted(len(retried), 'committed message')} could not be sent and will be retried",
-            suggest("outbox list --state PENDING", selector=facts.functions.selector),
+            facts.functions.suggest("outbox list --state PENDING"),
             severity="note",
             causes=outbox_causes(retried),
             messages=len(retried),
@@ -573,7 +553,7 @@ def _not_sent(count: int) -> str:
     return f"{counted(count, 'committed message has', 'committed messages have')} not been sent"
 
 
-# --- Webhooks, alarms and databases ---------------------------------------------------------------------------------
+# --- Webhooks and alarms --------------------------------------------------------------------------------------------
 
 
 def failing_endpoint(endpoint: Endpoint, selector: str) -> Iterator[Finding]:
@@ -591,16 +571,6 @@ def active_alarms(alarms: Iterable[Alarm]) -> Iterator[Finding]:
         yield Finding(f"{alarm.name} is in ALARM", f"read {alarm.runbook}")
 
 
-def held_locks(holders: Iterable[LockHolder]) -> Iterator[Finding]:
-    """Report each PostgreSQL session that is blocking handlers by holding a lock."""
-    for holder in holders:
-        session = f"process {holder.pid} ({holder.user}, {holder.application or 'no application'})"
-        yield Finding(
-            f"{counted(holder.waiting, 'transaction waits', 'transactions wait')} for a lock of {session}",
-            f"psql -c 'SELECT pg_terminate_backend({holder.pid})'",
-        )
-
-
 # --- What removed components have left behind -----------------------------------------------------------------------
 
 
@@ -608,7 +578,7 @@ def unread_queue(queue: Queue, metrics: Metrics) -> Iterator[Finding]:
     """Report messages in a queue that no deployment uses, unless some other program is deleting them."""
     if queue.total and not any(metrics.deleted):
         what = f"{_messages_are(queue.total)} waiting, and no deployed consumer reads this queue"
-        yield Finding(what, next_steps.receive_from(queue.url))
+        yield Finding(what, receive_from(queue.url))
 
 
 def is_left_unsent(row: OutboxRow, now: float) -> bool:
@@ -622,13 +592,41 @@ def removed_destination(unsent: int) -> Iterator[Finding]:
 
 
 def renamed_consumer(deployed_names: Iterable[str]) -> Iterator[Finding]:
-    """Yield a note about inbox rows that belong to no deployed consumer.
-
-    The consumer that wrote the rows may have been renamed. Or it may be a worker that runs outside Lambda, where
-    ``status`` didn't find it.
-    """
+    """Yield a note about the rows of a consumer that was renamed, or of a worker that ``status`` can't find."""
     yield Finding(
         f"has rows in the inbox of {', '.join(sorted(deployed_names))}, but no function. If it was renamed, duplicates "
         "and redriven messages of its completed events are processed again",
         severity="note",
     )
+
+
+# --- The commands that findings suggest ------------------------------------------------------------------------------
+
+
+def read_log(function: str | None, selector: str = "") -> str:
+    """Return a command that prints a Lambda function's logs. For a worker, which has none, it lists the inbox."""
+    if function is None:
+        return suggest("inbox list", selector=selector)
+    return suggest_aws(  # the log group's name may be too long to print, so the command looks it up
+        'aws logs tail "$(aws lambda get-function-configuration --function-name {} '
+        '--query LoggingConfig.LogGroup --output text)" --since 1h',
+        function,
+    )
+
+
+def revive_worker(log_group: str | None, selector: str) -> str:
+    """Return a command that prints a stopped worker's logs or, if it has no log group, starts a worker."""
+    if log_group:
+        return suggest_aws("aws logs tail {} --since 1h", log_group)
+    return suggest("worker --handler MODULE:FUNCTION", selector=selector)
+
+
+def receive_from(url: str) -> str:
+    """Return a command that prints one message from a queue."""
+    return suggest_aws(
+        "aws sqs receive-message --queue-url {} --visibility-timeout 60 --message-attribute-names deadLettered", url
+    )
+
+
+def _own_log(facts: QueueFacts) -> str:
+    return read_log(facts.functions.first, facts.functions.selector)

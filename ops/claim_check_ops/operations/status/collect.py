@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 import heapq
-import os
 import re
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import copy_context
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, ParamSpec, Self, TypeAlias, TypeVar
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -22,62 +22,49 @@ from claim_check.aws import wiring
 from claim_check.aws.account import is_not_found
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.errors import ClaimCheckError, InvalidSetting
-from claim_check.inbox.message_copies import without_copy
-from claim_check.inbox.rows import SKIPPED, UNFINISHED
+from claim_check.inbox import Status as RowStatus
 from claim_check.messages.delivery import queue_name
 from claim_check.outbox.rows import own_destinations
-from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
+from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
+from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check.spec.tables import is_database_url
 from claim_check.webhooks.table import DynamoDbEndpoints
-from claim_check_ops.discovery.deployments import (
-    COMPONENT_KINDS,
-    ComponentSettings,
-    archive_bucket,
-    deployed,
-    selector,
-    settings_of,
-)
+from claim_check_ops.discovery import components as deployed
+from claim_check_ops.discovery.catalog import UNNAMED, Target, discover
 from claim_check_ops.discovery.file_routes import RouteFault, route_faults
-from claim_check_ops.discovery.inventory import (
-    DeployedFunction,
-    Inventory,
-    current_inventory,
-    unreadable,
-    why_unreadable,
-)
+from claim_check_ops.discovery.inventory import DeployedFunction, Inventory, settings_of, unreadable, why_unreadable
 from claim_check_ops.operations.dlq.announcement import Running, running
 from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.events.completed_rows import some_completed_rows
 from claim_check_ops.operations.status import checks
+from claim_check_ops.operations.status.databases import locks, pending_migrations
 from claim_check_ops.operations.status.facts import (
     MAX_ROWS,
     WINDOW_MINUTES,
     Alarm,
     EventSourceMapping,
+    FailedRead,
     FunctionFacts,
     OutboxFacts,
     QueueFacts,
 )
-from claim_check_ops.operations.status.lock_holders import read_lock_holders
 from claim_check_ops.operations.status.metrics import read_metrics
-from claim_check_ops.operations.status.migrations import pending_migrations
 from claim_check_ops.operations.status.minute_cache import once_a_minute
 from claim_check_ops.operations.status.model import Component, Finding, Status
-from claim_check_ops.operations.status.parallel import ParallelReads
 from claim_check_ops.shell import aws
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 
 if TYPE_CHECKING:
     from mypy_boto3_cloudwatch import CloudWatchClient
     from mypy_boto3_sqs import SQSClient
 
     from claim_check.inbox import InboxRow
-    from claim_check.spec.tables import OutboxState
+    from claim_check.spec.tables import InboxState, OutboxState
 
 _State = TypeVar("_State")
 _Row = TypeVar("_Row")
-_Deployments: TypeAlias = Sequence[tuple[type[ComponentSettings], Sequence[DeployedFunction]]]
+_Deployments: TypeAlias = Sequence[deployed.Component[Any]]
 
 
 MAX_ENDPOINTS: Final = 20
@@ -89,7 +76,53 @@ OWN_QUEUE: Final = re.compile(r"-(?!20\d\d[01]\d[0-3]\d)[0-9A-F]{8}(\.fifo)?$") 
 _ALARM_SECTION: Final = "#alarm-"
 """The marker that identifies the constructs' alarms, whose descriptions end with a link to a runbook section."""
 
+_UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 _UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
+
+
+_Arguments = ParamSpec("_Arguments")
+_Value = TypeVar("_Value")
+
+_THREADS: Final = 16
+
+
+class ParallelReads:
+    """A context manager that runs reads in background threads, and waits for all of them on exit."""
+
+    def __init__(self) -> None:
+        self._pool = ThreadPoolExecutor(_THREADS)
+        self._started: list[str] = []
+        self._errors: dict[str, str] = {}
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._pool.shutdown()
+
+    def start(
+        self, what: str, read: Callable[_Arguments, _Value], /, *args: _Arguments.args, **kwargs: _Arguments.kwargs
+    ) -> Future[_Value | None]:
+        """Call ``read`` in a background thread, so that one failed read doesn't hide the other results.
+
+        If AWS rejects the request or doesn't respond, the future's result is None, and the error is listed in `failed`.
+        ``what`` labels the error in that list, for example ``"queue"``, and must be unique.
+        """
+
+        def run() -> _Value | None:
+            try:
+                return read(*args, **kwargs)
+            except (ClaimCheckError, ClientError, BotoCoreError) as error:
+                self._errors[what] = aws.without_credentials(str(error))
+                return None
+
+        self._started.append(what)
+        return self._pool.submit(copy_context().run, run)  # the context holds the caller's `MinuteCache`
+
+    @property
+    def failed(self) -> list[FailedRead]:
+        """The reads that failed, in the order in which they were started."""
+        return [FailedRead(what, self._errors[what]) for what in self._started if what in self._errors]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,18 +142,18 @@ class Region:
     """Whether ``--function`` was passed. Finding an archive lists all functions, so that then needs a reason."""
 
 
-def collect_status(*, consumer: str | None, function: str | None, stuck_after: float) -> Status:
+def collect_status(target: Target = UNNAMED, *, stuck_after: float = DEFAULT_STUCK_SECONDS) -> Status:
     """Return the status of one component, or of all."""
-    inventory = current_inventory()
-    deployments = deployed(inventory, os.environ, function=function, consumer=consumer)
-    are_deployed = all(functions[0].deployed_name for _, functions in deployments)
-    whole_account = consumer is None and function is None and are_deployed
+    catalog = discover()
+    inventory = catalog.inventory
+    deployments = catalog.all(target)
+    whole_account = target.is_empty and not catalog.is_limited_by_shell()
     unread = unreadable(inventory.functions) if whole_account else []
     cloudwatch = aws.client("cloudwatch")
     sqs = aws.client("sqs")
 
     with ParallelReads() as account_reads:
-        account_id = account_reads.start("account", _read_account_id)
+        account_id = account_reads.start("account", lambda: str(aws.client("sts").get_caller_identity()["Account"]))
         alarms = account_reads.start("alarms", read_alarms, cloudwatch)
         mappings = account_reads.start("event source mappings", _read_mappings, inventory)
     account = account_id.result() or "unknown"
@@ -129,8 +162,8 @@ def collect_status(*, consumer: str | None, function: str | None, stuck_after: f
         cloudwatch=cloudwatch,
         mappings=mappings.result(),
         stuck_after=stuck_after,
-        archive_of=partial(archive_bucket, inventory, os.environ),
-        is_one_function=function is not None,
+        archive_of=partial(catalog.archive_bucket, target=target),
+        is_one_function=target.function is not None,
     )
 
     with ParallelReads() as component_reads:
@@ -158,14 +191,10 @@ def _unread_function(function: DeployedFunction) -> Component:
 def _start_components(
     reads: ParallelReads, deployments: _Deployments, region: Region
 ) -> list[Future[list[Component] | None]]:
-    """Start the health checks of the deployed components, such as consumers and outboxes, in background threads.
-
-    Their PostgreSQL databases are also checked, for blocking locks and pending migrations. Each future returns entries
-    for the status report, or None if its read failed.
-    """
+    """Start the checks of the components and their databases. A future's result is None if its read failed."""
     started = [
-        reads.start(f"{kind.__name__} of {functions[0].deployed_name}", read_component, kind, functions, region)
-        for kind, functions in deployments
+        reads.start(f"{one.settings_class.__name__} of {one.function.deployed_name}", read_component, one, region)
+        for one in deployments
     ]
     urls = [value for value in _variable_values(deployments) if value.startswith("postgres") and is_database_url(value)]
     started.append(reads.start("locks", locks, *urls))
@@ -177,7 +206,7 @@ def _start_leftovers(
     reads: ParallelReads, deployments: _Deployments, region: Region
 ) -> list[Future[list[Component] | None]]:
     """Start looking in the background for queues and rows that removed components have left behind."""
-    first_functions = [functions[0] for _, functions in deployments]
+    first_functions = [one.function for one in deployments]
     consumers = settings_of(ConsumerSettings, first_functions)
     relays = settings_of(RelaySettings, first_functions)
     used = {queue_name(value) for value in _variable_values(deployments)}
@@ -205,27 +234,26 @@ def _add_alarms(components: Iterable[Component], alarms: Iterable[Alarm]) -> lis
 # --- Deployed components --------------------------------------------------------------------------------------------
 
 
-def read_component(
-    kind: type[ComponentSettings], functions: Sequence[DeployedFunction], region: Region
-) -> list[Component]:
-    """Read and check the component that these functions belong to. For webhooks, each endpoint is a component."""
-    first = functions[0]
-    settings = kind.from_environment(first.variables)
-    option = selector(kind, first)
+def read_component(deployment: deployed.Component[Any], region: Region) -> list[Component]:
+    """Read and check a component. For webhooks, each endpoint is a component."""
+    settings, first, option = deployment.settings, deployment.function, deployment.selector
     if isinstance(settings, WebhookSettings):
         return _read_endpoints(settings, first.name, option)
-    name = settings.consumer if isinstance(settings, ConsumerSettings | DeadLetterSettings) else settings.name
-    component = Component(kind=COMPONENT_KINDS[kind].noun, name=settings.service or name, function=first.name)
-    component.worker = first.worker
-    function_names = [function.name for function in functions if function.name]
+    name = settings.service or (settings.name if isinstance(deployment, deployed.Reconciler) else deployment.short_name)
+    component = Component(kind=deployment.noun, name=name, function=first.name, worker=first.worker)
+    function_names = [function.name for function in deployment.functions if function.name]
     if isinstance(settings, ConsumerSettings | IngestSettings):
-        queue_facts = _read_queue(settings, component.name, function_names, region, option)
+        queue_facts = _read_queue(settings, name, function_names, region, option)
         queue_facts = replace(queue_facts, log_group=first.log_group, continues_by=_read_skips(queue_facts))
         _set_queue_numbers(component, queue_facts)
         findings = checks.check_queue(queue_facts)
     elif isinstance(settings, RelaySettings):
         outbox_facts = _read_outbox(settings, function_names, region, option)
-        _set_outbox_numbers(component, outbox_facts)
+        if outbox_facts.rows is not None:
+            component.waiting = len(outbox_facts.pending_rows)
+            component.dead = len(outbox_facts.failed_rows)
+            ages = (outbox_facts.now - row.staged_at for row in outbox_facts.pending_rows)
+            component.oldest_seconds = max(ages, default=None)
         findings = checks.check_outbox(outbox_facts)
     else:
         findings = checks.check_functions(_read_scheduled_functions(function_names, region))
@@ -237,15 +265,16 @@ def _read_queue(
     settings: ConsumerSettings | IngestSettings, service: str, functions: Sequence[str], region: Region, option: str
 ) -> QueueFacts:
     name_of_queue = queue_name(settings.queue_url)
-    dlq_name = queue_name(settings.dlq_url or "")
+    dlq_url = settings.dlq_url
+    dlq_name = queue_name(dlq_url or "")
     with ParallelReads() as reads:
         metrics = reads.start(
             "metrics", read_metrics, region.cloudwatch, functions, queue=name_of_queue, dlq=dlq_name, service=service
         )
         queue = reads.start("queue", aws.get_queue, region.sqs, settings.queue_url)
-        dlq = reads.start("dead-letter queue", _read_dlq, region.sqs, settings.dlq_url)
+        dlq = reads.start("dead-letter queue", lambda: aws.get_queue(region.sqs, dlq_url) if dlq_url else None)
         rows = reads.start("inbox", _read_inbox, settings)
-        redrives = reads.start("redrives", _read_redrives, region.sqs, settings)
+        redrives = reads.start("redrives", lambda: redrives_of(region.sqs, dlq_url) if dlq_url else [])
         dead_rows = reads.start("causes of dead-lettered messages", _read_dead_rows, settings, dlq.result())
         faults = reads.start("route of dropped files", _read_route_faults, settings, queue.result())
     archived = _count_archived(settings, region) if dead_rows.result() or not region.is_one_function else 0
@@ -272,13 +301,9 @@ def _read_queue(
 
 
 def _read_skips(facts: QueueFacts) -> float | None:
-    """Return the time by which the messages of recently skipped events will have left the queue.
+    """Return the time by which the messages of recently skipped events will have left the queue, if there are any.
 
-    ``inbox skip`` only changes an event's inbox row. The message stays in the queue until SQS delivers it again, and
-    the consumer then deletes it.
-
-    Returns None if no event was skipped recently. Also returns None, without scanning the inbox, unless the queue looks
-    stalled and a skip could be the reason.
+    Such a message stays until SQS delivers it again. The inbox is scanned only if that could explain a stalled queue.
     """
     settings = facts.settings
     if not isinstance(settings, ConsumerSettings) or not checks.skip_could_explain(facts):
@@ -286,20 +311,14 @@ def _read_skips(facts: QueueFacts) -> float | None:
     store = wiring.inbox_table(settings.inbox_table)
     delay = DEFAULT_BACKOFF.cap
     rows = some_completed_rows(store, settings.consumer, after=facts.now - delay, max_rows=lookup.MAX_ROWS)
-    return max((row.updated_at + delay for row in rows if row.last_code == SKIPPED), default=None)
-
-
-def _read_dlq(sqs: SQSClient, url: str | None) -> aws.Queue | None:
-    if url is None:
-        return None
-    return aws.get_queue(sqs, url)
+    return max((row.updated_at + delay for row in rows if row.status is RowStatus.SKIPPED), default=None)
 
 
 def _read_inbox(settings: ConsumerSettings | IngestSettings) -> list[InboxRow]:
     if not isinstance(settings, ConsumerSettings):
         return []
     store = wiring.inbox_table(settings.inbox_table)
-    return _rows_in(UNFINISHED, lambda state: store.open_rows(settings.consumer, state=state))
+    return _rows_in(_UNFINISHED, lambda state: store.open_rows(settings.consumer, state=state))
 
 
 def _read_dead_rows(settings: ConsumerSettings | IngestSettings, dlq: aws.Queue | None) -> list[InboxRow]:
@@ -311,7 +330,7 @@ def _read_dead_rows(settings: ConsumerSettings | IngestSettings, dlq: aws.Queue 
         return []
     try:
         rows = wiring.inbox_table(settings.inbox_table).open_rows(settings.consumer, state="DEAD_LETTERED")
-        return [without_copy(row) for row in islice(rows, MAX_ROWS)]
+        return [row.without_copy() for row in islice(rows, MAX_ROWS)]
     except ClaimCheckError:
         if dlq.total:
             raise
@@ -336,12 +355,6 @@ def _read_route_faults(settings: ConsumerSettings | IngestSettings, queue: aws.Q
     return route_faults(queue.arn, settings.load_from)
 
 
-def _read_redrives(sqs: SQSClient, settings: ConsumerSettings | IngestSettings) -> list[Running]:
-    if not settings.dlq_url:
-        return []
-    return redrives_of(sqs, settings.dlq_url)
-
-
 def redrives_of(sqs: SQSClient, dlq_url: str) -> list[Running]:
     """Return a DLQ's running redrives. Return an empty list if the ``sqs:ListQueueTags`` permission is missing."""
     try:
@@ -355,16 +368,10 @@ def _set_queue_numbers(component: Component, facts: QueueFacts) -> None:
     component.waiting = facts.waiting
     component.dead = facts.dead
     component.oldest_seconds = facts.oldest_seconds
-    component.in_per_minute = _per_minute(metrics.sent)
-    component.out_per_minute = _per_minute(metrics.done)
+    component.in_per_minute = sum(metrics.sent) / WINDOW_MINUTES if metrics.sent else None
+    component.out_per_minute = sum(metrics.done) / WINDOW_MINUTES if metrics.done else None
     curves = {"in": metrics.sent, "waiting": metrics.visible, "done": metrics.done, "dead": metrics.dead}
     component.curves = {title: list(minutes) for title, minutes in curves.items() if minutes}
-
-
-def _per_minute(minutes: Sequence[float]) -> float | None:
-    if not minutes:
-        return None
-    return sum(minutes) / WINDOW_MINUTES
 
 
 def _read_outbox(settings: RelaySettings, functions: Sequence[str], region: Region, option: str) -> OutboxFacts:
@@ -383,13 +390,6 @@ def _read_outbox(settings: RelaySettings, functions: Sequence[str], region: Regi
         rows=rows.result(),
         now=time.time(),
     )
-
-
-def _set_outbox_numbers(component: Component, facts: OutboxFacts) -> None:
-    if facts.rows is not None:
-        component.waiting = len(facts.pending_ages)
-        component.dead = facts.failed
-        component.oldest_seconds = max(facts.pending_ages, default=None)
 
 
 def _read_scheduled_functions(functions: Sequence[str], region: Region) -> FunctionFacts:
@@ -414,22 +414,7 @@ def _read_endpoints(settings: WebhookSettings, function: str | None, option: str
     ]
 
 
-def locks(*urls: str, seconds: float = 10) -> list[Component]:
-    """Return a status report entry for each PostgreSQL server on which a lock is blocking handlers.
-
-    Only handlers that have waited for longer than ``seconds`` count.
-    """
-    return [
-        Component(kind="database", name="PostgreSQL", findings=list(checks.held_locks(holders)))
-        for holders in read_lock_holders(urls, seconds=seconds)
-    ]
-
-
 # --- The account ----------------------------------------------------------------------------------------------------
-
-
-def _read_account_id() -> str:
-    return str(aws.client("sts").get_caller_identity()["Account"])
 
 
 def read_alarms(cloudwatch: CloudWatchClient) -> list[Alarm]:
@@ -554,4 +539,4 @@ def _address(table: str) -> str:
 
 
 def _variable_values(deployments: _Deployments) -> set[str]:
-    return {value for _, functions in deployments for value in functions[0].variables.values()}
+    return {value for one in deployments for value in one.function.variables.values()}

@@ -8,7 +8,8 @@ from datetime import timedelta
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
-from claim_check.inbox.rows import can_be_rerun, is_paused
+from claim_check.inbox import Status
+from claim_check_ops.shell.suggestions import suggest
 
 if TYPE_CHECKING:
     from claim_check.inbox import InboxRow
@@ -102,9 +103,7 @@ class EventSourceMapping:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FunctionFacts:
-    """What ``claim-check status`` has read from AWS about the Lambda functions of one component.
-
-    A component is anything that gets its own line in the status report, such as a consumer or an outbox.
+    """The Lambda functions of one component.
 
     Attributes:
         names: The function names. Empty for a worker, which runs outside Lambda.
@@ -122,16 +121,17 @@ class FunctionFacts:
 
     @property
     def first(self) -> str | None:
-        """The name of the component's first Lambda function, or None if the component runs outside Lambda.
-
-        When ``claim-check status`` reports a problem, it suggests reading this function's logs.
-        """
+        """The function whose logs a finding suggests reading, or None if the component runs outside Lambda."""
         return next(iter(self.names), None)
+
+    def suggest(self, command: str, **options: object) -> str:
+        """Return a command line that selects the component."""
+        return suggest(command, selector=self.selector, **options)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueFacts:
-    """What ``claim-check status`` has read from AWS about a consumer or an S3 ingest, including its queues.
+    """A consumer or an S3 ingest, including its queues.
 
     Attributes:
         rows: The unfinished inbox rows. Empty for an S3 ingest, which has no inbox.
@@ -186,7 +186,7 @@ class QueueFacts:
     @property
     def leased(self) -> int:
         """The number of messages that a handler currently holds a lease on."""
-        return sum(row.state != "FAILED" and row.lease_until > self.now for row in self.rows)
+        return sum(not row.awaits_retry and row.lease_until > self.now for row in self.rows)
 
     @property
     def unpolled_minutes(self) -> int:
@@ -226,25 +226,17 @@ def _queued_since(row: InboxRow) -> float:
 
     One that has failed again, or is waiting, keeps its whole age, or else its retries would make it look new forever.
     """
-    has_failed = row.state == "FAILED" and not is_paused(row)
-    return row.updated_at if can_be_rerun(row) or (row.redriven and not has_failed) else row.first_seen_at
+    has_failed = row.awaits_retry and row.status is not Status.PAUSED
+    return row.updated_at if row.can_be_rerun or (row.redriven and not has_failed) else row.first_seen_at
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutboxFacts:
-    """The data that ``status`` reads to check an outbox's health.
-
-    It covers the outbox's Lambda functions and its unsent rows, both pending and failed.
-    """
+    """An outbox's Lambda functions, and its pending and failed rows."""
 
     functions: FunctionFacts
     rows: Sequence[OutboxRow] | None
     now: float
-
-    @property
-    def pending_ages(self) -> list[float]:
-        """The age of each pending row, in seconds."""
-        return [self.now - row.staged_at for row in self.pending_rows]
 
     @property
     def pending_rows(self) -> list[OutboxRow]:
@@ -256,11 +248,6 @@ class OutboxFacts:
         """The rows that the relay has given up on."""
         return [row for row in self.rows or () if row.state != "PENDING"]
 
-    @property
-    def failed(self) -> int:
-        """The number of rows that the relay has given up on."""
-        return len(self.failed_rows)
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alarm:
@@ -269,13 +256,3 @@ class Alarm:
     name: str
     component: str
     runbook: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LockHolder:
-    """A PostgreSQL session, and the number of handler transactions that are waiting for its locks."""
-
-    pid: int
-    user: str
-    application: str
-    waiting: int

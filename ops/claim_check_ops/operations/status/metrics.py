@@ -29,8 +29,10 @@ def read_metrics(
     cloudwatch: CloudWatchClient, functions: Sequence[str] = (), *, queue: str = "", dlq: str = "", service: str = ""
 ) -> Metrics:
     """Read the metrics of the named functions, queues, and service with one ``GetMetricData`` query."""
-    errors = {name: _function_query("Errors", name) for name in functions}
-    dropped = {name: _function_query("RecursiveInvocationsDropped", name) for name in functions}
+    errors = {name: _Query("AWS/Lambda", "Errors", "Sum", "FunctionName", name) for name in functions}
+    dropped = {
+        name: _Query("AWS/Lambda", "RecursiveInvocationsDropped", "Sum", "FunctionName", name) for name in functions
+    }
     others = {
         "sent": _queue_query("NumberOfMessagesSent", "Sum", queue),
         "deleted": _queue_query("NumberOfMessagesDeleted", "Sum", queue),
@@ -44,7 +46,8 @@ def read_metrics(
         "self_triggered": _Query(METRIC_NAMESPACE, Metric.SELF_TRIGGERED, "Sum", METRIC_DIMENSION, service),
     }
     named = {field: query for field, query in others.items() if query.value}
-    minutes = _read(cloudwatch, [*errors.values(), *dropped.values(), *named.values()])
+    queries = (*errors.values(), *dropped.values(), *named.values())
+    minutes = once_a_minute(queries, lambda: _fetch(cloudwatch, queries))
     return Metrics(
         errors={name: minutes[query] for name, query in errors.items()},
         dropped_invocations={name: minutes[query] for name, query in dropped.items()},
@@ -52,16 +55,8 @@ def read_metrics(
     )
 
 
-def _function_query(metric: str, function: str) -> _Query:
-    return _Query("AWS/Lambda", metric, "Sum", "FunctionName", function)
-
-
 def _queue_query(metric: str, statistic: Literal["Sum", "Maximum"], queue: str) -> _Query:
     return _Query("AWS/SQS", metric, statistic, "QueueName", queue)
-
-
-def _read(cloudwatch: CloudWatchClient, queries: Sequence[_Query]) -> dict[_Query, list[float]]:
-    return once_a_minute(tuple(queries), lambda: _fetch(cloudwatch, queries))
 
 
 def _fetch(cloudwatch: CloudWatchClient, queries: Sequence[_Query]) -> dict[_Query, list[float]]:

@@ -7,11 +7,13 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Literal
 
 from claim_check.errors import ErrorCode
-from claim_check_ops.shell import terminal
 from claim_check_ops.shell.error_texts import without_fix
-from claim_check_ops.shell.terminal import format_duration
+from claim_check_ops.shell.text import camel_case, counted, format_duration
 
 State = Literal["unhealthy", "unknown", "healthy"]
+
+_NAMED: Final = 5
+"""The maximum number of components to name in the headline."""
 
 _MARKS: Final = {"unhealthy": "!", "unknown": "?", "healthy": " "}
 
@@ -122,7 +124,7 @@ class Component:
     def document(self) -> dict[str, Any]:
         """Return the component as a dict for JSON output."""
         values = {name: value for name, value in asdict(self).items() if name not in {"findings", "worker"}}
-        return {"state": self.state, **terminal.camel_case(values)}
+        return {"state": self.state, **camel_case(values)}
 
     def __str__(self) -> str:
         """Format the component as one line, omitting numbers that are unknown or zero."""
@@ -156,6 +158,21 @@ class Status:
     def retrying(self) -> list[Component]:
         """The components whose messages have failed and are being retried."""
         return [one for one in self.components if any(isinstance(finding, RetryNote) for finding in one.findings)]
+
+    @property
+    def headline(self) -> str:
+        """A one-line summary with the worst state and the components that are in it."""
+        lead: str = self.state
+        worst = [component for component in self.components if component.state == self.state]
+        if self.state == "healthy" and self.retrying:
+            lead, worst = "events are failing and being retried", self.retrying
+        count = f"{len(worst)} of {counted(len(self.components), 'component')}"
+        if lead == "healthy":
+            return f"healthy: {count}"
+        names = [f"{component.kind} {component.name}" for component in worst[:_NAMED]]
+        if len(worst) > _NAMED:
+            names.append(f"{len(worst) - _NAMED} more")
+        return f"{lead}: {', '.join(names)} ({count})"
 
     def document(self) -> dict[str, Any]:
         """Return the status as a dict for JSON output."""

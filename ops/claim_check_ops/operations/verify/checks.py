@@ -29,11 +29,7 @@ Steps: TypeAlias = Iterator[str]
 
 @dataclass(slots=True)
 class Check:
-    """One check of a component.
-
-    A check has a description of what is sent, the expected outcome, and the steps that send the event and poll for the
-    result.
-    """
+    """One check of a component: what is sent, the expected outcome, and the steps that send it and poll."""
 
     of: str
     sent: str

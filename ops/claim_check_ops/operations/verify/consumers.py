@@ -14,10 +14,10 @@ from claim_check.aws.wiring import inbox_table
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ErrorCode
 from claim_check.messages.payload_kinds import Claim, Inline
-from claim_check.settings import ConsumerSettings
 from claim_check.spec.object_keys import object_key
 from claim_check.spec.tables import dead_letter_key, inbox_key
-from claim_check_ops.discovery.inventory import DeployedFunction, current_inventory
+from claim_check_ops.discovery.catalog import discover
+from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.producer_lookup import producer_settings
 from claim_check_ops.discovery.start_check import StartCheck, as_invoked
 from claim_check_ops.operations.dlq.queue import WINDOW, DeadLetterQueue
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
     from claim_check.inbox import InboxReader, InboxRow
     from claim_check.publish.sender import Published
 
-_SETTLED: Final = frozenset({"COMPLETED", "DEAD_LETTERED"})
-
 
 _OTHERS_SECONDS: Final = 10
 """How long to keep looking for test messages in a DLQ, since another command may briefly be hiding them."""
@@ -38,11 +36,7 @@ _OTHERS_SECONDS: Final = 10
 def record_of(
     inbox: InboxReader, *, consumer: str, tenant_id: str, idempotency_key: str | None, sqs_message_id: str | None
 ) -> InboxRow | None:
-    """Return the inbox row that records a message's outcome.
-
-    A dead-lettered message can have its own row, separate from the row of its event. If so, return the message's own
-    row.
-    """
+    """Return the inbox row that records a message's outcome: its own if it has one, and otherwise its event's."""
     own = dead_letter_key(sqs_message_id or "")
     rows = inbox.rows([own, inbox_key(consumer=consumer, tenant_id=tenant_id, idempotency_key=idempotency_key or "")])
     return rows.get(own) or next(iter(rows.values()), None)
@@ -65,18 +59,14 @@ class SentEvent:
 
 
 class ConsumerTest:
-    """The checks for one consumer.
+    """The checks for one consumer, with a tenant, event type, and content type that it accepts."""
 
-    The test events use a tenant, event type, and content type that the consumer accepts.
-    """
-
-    def __init__(self, function: DeployedFunction) -> None:
-        """Read the consumer's settings, without sending anything."""
-        self.settings = ConsumerSettings.from_environment(function.variables)
-        self.publishing = producer_settings(current_inventory(), function.variables)
+    def __init__(self, consumer: Consumer) -> None:
+        self.settings = consumer.settings
+        self.publishing = producer_settings(discover(consumer.function.variables))
         self.name = self.settings.consumer
         self._inbox = inbox_table(self.settings.inbox_table)
-        self._start = StartCheck(lambda: as_invoked(function))
+        self._start = StartCheck(lambda: as_invoked(consumer.function))
         self._sent: list[SentEvent] = []
         self._tenant = next(iter(self.settings.tenants), TENANT)
 
@@ -103,7 +93,7 @@ class ConsumerTest:
             yield "not received"
             self._start.poll()
         yield _state_of(row)
-        while row.state not in _SETTLED:
+        while not row.is_settled:
             row = self._row(sent) or row
             yield _state_of(row)
 
@@ -112,10 +102,10 @@ class ConsumerTest:
         dead = {}
         for sent in self._sent:
             row = self._row(sent)
-            if row is None or row.state not in _SETTLED:
+            if row is None or not row.is_settled:
                 left.append(f"{self.name}: an event that can still be processed, with its payload")
                 continue
-            if row.state == "DEAD_LETTERED":
+            if row.was_dead_lettered:
                 dead[sent.sqs_message_id or row.sqs_message_id] = row.key
             if not isinstance(sent.payload, Claim):
                 continue
@@ -167,7 +157,7 @@ class ConsumerTest:
         yield from self.follow(first)
         row = self._row(first)
         completed = time.monotonic()
-        if row is None or row.state != "COMPLETED":
+        if row is None or not row.is_completed:
             return
         while time.monotonic() - completed < 2:  # noqa: PLR2004 - so the TTL changes despite clock skew
             yield "not sent again"
@@ -210,5 +200,5 @@ class ConsumerTest:
 
 
 def _state_of(row: InboxRow) -> str:
-    state = row.state.lower().replace("_", "-")
-    return f"{state}: {row.last_code}" if row.last_code else state
+    state = row.display.state.lower().replace("_", "-")
+    return f"{state}: {row.display.code}" if row.display.code else state

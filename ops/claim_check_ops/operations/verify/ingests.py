@@ -11,9 +11,9 @@ from claim_check.aws.bucket_encryption import BucketEncryption
 from claim_check.aws.session import shared
 from claim_check.ingest.ledger import VERIFICATION, LedgerRow
 from claim_check.ingest.table import DynamoDbLedger
-from claim_check.settings import ConsumerSettings, IngestSettings, KeyFilter
-from claim_check_ops.discovery.inventory import DeployedFunction
-from claim_check_ops.discovery.start_check import StartCheck, as_invoked, reading_settings_of
+from claim_check.settings import KeyFilter
+from claim_check_ops.discovery.components import Consumer, Ingest
+from claim_check_ops.discovery.start_check import StartCheck, as_invoked
 from claim_check_ops.operations.verify.checks import Check, NotTested, Steps, delete_object
 
 
@@ -24,43 +24,31 @@ class IngestTest:
     which tells them not to call their handlers. Only operators can write such a row.
     """
 
-    def __init__(self, function: DeployedFunction, components: Iterable[tuple[type, DeployedFunction]] = ()) -> None:
-        """Read the settings of a deployed `S3Ingest` function, and choose the S3 key for the test object.
-
-        The test object isn't uploaded yet. ``components`` are those of its stack, which may get the object too.
+    def __init__(self, ingest: Ingest, ingests: Iterable[Ingest], consumers: Iterable[Consumer]) -> None:
+        """Choose the key of the test object. The stack's other ingests and consumers may get that object too.
 
         Raises:
             NotTested: A consumer would load the test object.
         """
-        self._settings = settings = IngestSettings.from_environment(function.variables)
+        self._settings = settings = ingest.settings
         self._ledger = DynamoDbLedger(shared().dynamodb, settings.ledger_table)
         followed = next(iter(settings.filters), KeyFilter())
         # If a route decodes keys once too often or too seldom, these characters make the ingest miss the object.
         self._key = f"{followed.prefix}claim-check-verify-+ %41-{uuid.uuid4().hex}{followed.suffix}"
-        tables = {settings.ledger_table, *self._ledger_tables(components)}
+        if any(place.contains(settings.bucket, self._key) for one in consumers for place in one.settings.load_from):
+            raise NotTested("its test object would be in a load_from location, and would be loaded")
+        tables = {settings.ledger_table}
+        for other in (one.settings for one in ingests if one.settings.bucket == settings.bucket):
+            if any(keys.matches(self._key) for keys in other.filters or [KeyFilter()]):
+                tables.add(other.ledger_table)
         self._ledgers = [DynamoDbLedger(shared().dynamodb, table) for table in tables]
-        self._start = StartCheck(lambda: as_invoked(function))
+        self._start = StartCheck(lambda: as_invoked(ingest.function))
         self._version: str | None = None
         self.name = settings.name
 
     def checks(self) -> Iterator[Check]:
         """Yield one check: that the test object's notification arrives and is applied to the ledger."""
         yield Check(self.name, "object", "applied", self._put())
-
-    def _ledger_tables(self, components: Iterable[tuple[type, DeployedFunction]]) -> Iterator[str]:
-        """Yield the ledger of each ingest that gets the test object, or raise `NotTested` if a consumer gets it."""
-        bucket = self._settings.bucket
-        for kind, function in components:
-            with reading_settings_of(str(function.deployed_name)):
-                if kind is IngestSettings:
-                    ingest = IngestSettings.from_environment(function.variables)
-                    filters = ingest.filters or [KeyFilter()]
-                    if ingest.bucket == bucket and any(one.matches(self._key) for one in filters):
-                        yield ingest.ledger_table
-                elif kind is ConsumerSettings:
-                    locations = ConsumerSettings.from_environment(function.variables).load_from
-                    if any(location.contains(bucket, self._key) for location in locations):
-                        raise NotTested("its test object would be in a load_from location, and would be loaded")
 
     def _put(self) -> Steps:
         marked = self._removed(LedgerRow(bucket=self._settings.bucket, key=self._key, state="DELETED", revision=""))

@@ -1,21 +1,33 @@
-"""Chooses a test event to send through a topic or an outbox, and the consumer that should complete it."""
+"""Verifies the routes to a consumer: a subscription to a topic or event bus, and a destination of an outbox."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from botocore.exceptions import ClientError
 
 from claim_check.aws.failures import code_of
+from claim_check.aws.wiring import outbox_table
 from claim_check.errors import InvalidEvent
+from claim_check.messages.delivery import is_event_bus
 from claim_check.messages.event import Event
-from claim_check.settings import ConsumerSettings
-from claim_check_ops.discovery.inventory import DeployedFunction, current_inventory, unreadable, why_unreadable
-from claim_check_ops.operations.verify.checks import NotTested
-from claim_check_ops.operations.verify.consumers import ConsumerTest
-from claim_check_ops.operations.verify.events import accepted_event, fields_matching
-from claim_check_ops.operations.verify.subscriptions import Subscription, subscriptions_to
+from claim_check.outbox import Outbox
+from claim_check.spec.object_keys import id_hash
+from claim_check.spec.tables import outbox_key
+from claim_check_ops.discovery.components import Consumer
+from claim_check_ops.discovery.inventory import current_inventory, unreadable, why_unreadable
+from claim_check_ops.operations.verify.checks import Check, NotTested, Steps
+from claim_check_ops.operations.verify.consumers import ConsumerTest, SentEvent
+from claim_check_ops.operations.verify.events import accepted_event, fields_matching, new_identity, producer_with
+from claim_check_ops.operations.verify.subscriptions import Subscription, SubscriptionResource, subscriptions_to
+
+if TYPE_CHECKING:
+    from claim_check.outbox.rows import OutboxRow
+    from claim_check.settings import RelaySettings
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,16 +41,11 @@ class Route:
 class Routes:
     """Chooses the test event for a queue, topic, or event bus, and the consumer that should complete the event.
 
-    A `Route` holds that event and that consumer. The methods raise `NotTested` if no consumer in this account and
-    Region can be tested, or if another subscriber would treat the test event as a real event.
+    The methods raise `NotTested` if no consumer in this account and Region can be tested. Any other subscriber would
+    treat the test event as real, so they also raise if there is one, unless ``other_subscribers`` is true.
     """
 
     def __init__(self, *, other_subscribers: bool) -> None:
-        """Set whether test events may be published to a topic or event bus that has other subscribers.
-
-        Subscribers that aren't claim-check consumers in this account and Region would treat a test event as a real
-        event. So a topic or event bus with such subscribers is tested only if ``other_subscribers`` is true.
-        """
         self._other_subscribers = other_subscribers
         self._subscriptions: dict[str, list[Subscription]] = {}
 
@@ -68,11 +75,7 @@ class Routes:
             raise NotTested(
                 "other subscribers would treat a test event as real. Fix: if that is harmless, pass --other-subscribers"
             )
-        others = [
-            ConsumerSettings.from_environment(self._consumers[queue].variables)
-            for queue in queues
-            if queue in self._consumers
-        ]
+        others = [self._consumers[queue].settings for queue in queues if queue in self._consumers]
         fields = fields_matching(subscription.conditions, subscription.topic)
         try:
             return Route(accepted_event(consumer.settings, others, **fields), consumer)
@@ -95,19 +98,18 @@ class Routes:
         return self._subscriptions[topic]
 
     def _consumer_of(self, queue: str) -> ConsumerTest:
-        function = self._consumers.get(_queue_id(queue))
-        if function is None:
+        consumer = self._consumers.get(_queue_id(queue))
+        if consumer is None:
             if functions := unreadable(current_inventory().functions):
                 raise NotTested(f"the consumer of its queue was not found. {why_unreadable(*functions)}")
             raise NotTested("no Lambda function or worker in this account and Region consumes its queue")
-        return ConsumerTest(function)
+        return ConsumerTest(consumer)
 
     @cached_property
-    def _consumers(self) -> dict[str, DeployedFunction]:
-        """The function or worker of every deployed consumer, keyed by `_queue_id`."""
-        consumers = [one for one in current_inventory().functions_and_workers() if one.is_consumer]
-        consumers.sort(key=lambda consumer: str(consumer.deployed_name), reverse=True)  # the first name wins
-        return {_queue_id(str(consumer.queue_url)): consumer for consumer in consumers}
+    def _consumers(self) -> dict[str, Consumer]:
+        """Every deployed consumer, keyed by `_queue_id`."""
+        consumers = Consumer.among(current_inventory().functions_and_workers())
+        return {_queue_id(str(one.function.queue_url)): one for one in reversed(consumers)}  # the first name wins
 
 
 def _queue_id(endpoint: str) -> str:
@@ -115,3 +117,91 @@ def _queue_id(endpoint: str) -> str:
     if endpoint.startswith("arn:"):
         return "/".join(endpoint.split(":")[4:]) if ":sqs:" in endpoint else endpoint
     return "/".join(endpoint.split("/")[-2:])
+
+
+class TopicTest:
+    """Checks that an event published to a topic or event bus reaches one subscribed consumer and is processed.
+
+    The test event is published with the operator's credentials.
+    """
+
+    def __init__(self, resource: SubscriptionResource, routes: Routes) -> None:
+        subscription = resource.read()
+        self._topic = subscription.topic
+        self._route = routes.through(subscription)
+        self.name = self._route.consumer.name
+
+    def checks(self) -> Iterator[Check]:
+        """Yield one check: that the subscription's filter lets the event through, and the consumer completes it."""
+        kind = "event bus" if is_event_bus(self._topic) else "topic"
+        topic_name = re.split(r"[:/]", self._topic)[-1]
+        yield Check(self.name, f"event to {kind} {topic_name}", "completed", self._publish())
+
+    def clean_up(self, left: list[str]) -> None:
+        """Delete anything that the test event left behind in the consumer."""
+        self._route.consumer.clean_up(left)
+
+    def _publish(self) -> Steps:
+        consumer = self._route.consumer
+        event = self._route.event
+        published = producer_with(replace(consumer.publishing, queue_url=self._topic), new_identity()).publish(event)
+        sent = SentEvent(
+            tenant_id=event.tenant_id,
+            idempotency_key=published.idempotency_key,
+            payload=published.payload,
+            shared=True,
+        )
+        yield from consumer.follow(sent)
+
+
+class OutboxTest:
+    """Checks that a deployed outbox can deliver an event to one of its destinations.
+
+    The check writes a test event to the outbox table. The deployed relay must then send the event, using the relay's
+    own IAM role, and the destination's consumer must complete it.
+    """
+
+    def __init__(self, settings: RelaySettings, destination: str, routes: Routes) -> None:
+        self.name = settings.name
+        self._destination = destination
+        self._publishing = settings.destinations[destination].producer
+        self._route = routes.to_destination(self._publishing.queue_url)
+        self._store = outbox_table(settings.table)
+        self._identity = new_identity()
+        tenant_id = self._route.event.tenant_id
+        self._key = outbox_key(destination=destination, tenant_id=tenant_id, id_hash=id_hash(self._identity))
+        self._has_unsent_payload = False
+
+    def checks(self) -> Iterator[Check]:
+        """Yield one check: that the relay sends the event, and the consumer completes it."""
+        yield Check(self.name, f"outbox row for {self._destination}", "completed", self._stage())
+
+    def clean_up(self, left: list[str]) -> None:
+        """Delete the outbox row, and anything that the event left behind in the consumer."""
+        self._route.consumer.clean_up(left)
+        self._store.delete(self._key)
+        if self._has_unsent_payload:
+            left.append(f"{self.name}: the payload of an event that was not sent, which expires")
+
+    def _stage(self) -> Steps:
+        event = self._route.event
+        outbox = Outbox({self._destination: producer_with(self._publishing, self._identity)}, self._store)
+        with outbox.transaction() as tx:
+            staged = outbox.stage(event, tx)
+        self._has_unsent_payload = staged.claim is not None
+        while (row := self._row()) is None or row.state == "PENDING":
+            yield f"not sent: {row.last_code}" if row is not None and row.last_code else "not sent"
+        if row.state != "SENT":
+            yield f"{row.state.lower()}: {row.last_code}"
+            return
+        self._has_unsent_payload = False
+        sent = SentEvent(
+            tenant_id=event.tenant_id,
+            idempotency_key=self._identity,
+            payload=staged.payload,
+            shared=self._publishing.queue_url.startswith("arn:"),
+        )
+        yield from self._route.consumer.follow(sent)
+
+    def _row(self) -> OutboxRow | None:
+        return self._store.rows([self._key]).get(self._key)

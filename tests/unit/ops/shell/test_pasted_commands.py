@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check.errors import Unavailable
-from claim_check_ops.operations.status.next_steps import read_log, receive_from, revive_worker
+from claim_check_ops.operations.status.checks import read_log, receive_from, revive_worker
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.running_command import RunningCommand, running
 from claim_check_ops.shell.suggestions import suggest

@@ -10,7 +10,7 @@ from typer.main import get_command
 
 import claim_check_ops
 from claim_check_ops.cli import app
-from claim_check_ops.operations.status.next_steps import read_log
+from claim_check_ops.operations.status.checks import read_log
 from claim_check_ops.shell.running_command import RunningCommand, running
 from claim_check_ops.shell.suggestions import suggest
 from tests.support.status_world import Command, row

@@ -21,7 +21,7 @@ from typer.testing import CliRunner
 
 from claim_check_ops.cli import app
 from claim_check_ops.cli.init import PROJECT
-from claim_check_ops.operations import init_wheel
+from claim_check_ops.operations import init as init_wheel
 from tests.support.projects import SHARED_BUILDS
 
 ROOT = Path(__file__).parents[5]

@@ -9,8 +9,7 @@ from claim_check.settings import ForeignMessages
 from claim_check.spec.object_keys import object_key, tenant_prefix
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.others import Owner, needed_payloads
-from claim_check_ops.operations.erase.report import ErasureReport
-from claim_check_ops.operations.erase.senders import note_payload, payloads_left, senders_locations
+from claim_check_ops.operations.erase.report import ErasureReport, note_payload, payloads_left, senders_locations
 from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_world import DAY, DlqWorld
 from tests.support.drop_world import DROPS, LOCATIONS

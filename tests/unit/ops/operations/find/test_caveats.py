@@ -6,8 +6,8 @@ import pytest
 
 from claim_check.spec.tables import inbox_key
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.operations.find.caveats import caveats_among
 from claim_check_ops.operations.find.results import FoundEvent, Gap
+from claim_check_ops.operations.find.search import caveats_among
 from tests.support.status_world import VARIABLES, Command
 
 GAPS = [

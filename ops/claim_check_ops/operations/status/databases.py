@@ -1,4 +1,4 @@
-"""Finds the PostgreSQL sessions that are blocking handlers by holding locks."""
+"""Checks PostgreSQL databases for sessions that block handlers, and for pending migrations."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from claim_check.errors import ClaimCheckError
-from claim_check_ops.operations.status.facts import LockHolder
+from claim_check_ops.operations.status.model import Component, Finding
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import counted
 
 _WAITS: Final = b"""
     SELECT extract(epoch FROM pg_postmaster_start_time())::text,
@@ -36,8 +38,8 @@ class _Wait(NamedTuple):
     holder_application: str
 
 
-def read_lock_holders(urls: Iterable[str], *, seconds: float) -> list[list[LockHolder]]:
-    """Return, for each server, the sessions that have blocked handlers for over ``seconds``, worst first.
+def locks(*urls: str, seconds: float = 10) -> list[Component]:
+    """Return an entry for each server on which locks have blocked handlers for over ``seconds``.
 
     Several URLs can reach the same database, as different users or through a proxy. Every URL is queried, because a
     user can only see the waits of its own sessions.
@@ -47,7 +49,10 @@ def read_lock_holders(urls: Iterable[str], *, seconds: float) -> list[list[LockH
     by_server = defaultdict[str, list[_Wait]](list)
     for wait in waits:
         by_server[wait.server].append(wait)
-    return [_holders(by_server[server]) for server in sorted(by_server)]
+    return [
+        Component(kind="database", name="PostgreSQL", findings=_holders(by_server[server]))
+        for server in sorted(by_server)
+    ]
 
 
 def _read_waits(url: str, *, seconds: float) -> list[_Wait]:
@@ -59,10 +64,33 @@ def _read_waits(url: str, *, seconds: float) -> list[_Wait]:
         return []
 
 
-def _holders(waits: Iterable[_Wait]) -> list[LockHolder]:
-    counts = Counter((wait.holder_pid, wait.holder_user, wait.holder_application) for wait in waits)
-    holders = [
-        LockHolder(pid=pid, user=user, application=application, waiting=waiting)
-        for (pid, user, application), waiting in counts.items()
+def _holders(waits: Iterable[_Wait]) -> list[Finding]:
+    """Report each session that holds a lock, starting with the one that blocks the most."""
+    counts = Counter(sorted((wait.holder_pid, wait.holder_user, wait.holder_application) for wait in waits))
+    return [
+        Finding(
+            f"{counted(waiting, 'transaction waits', 'transactions wait')} for a lock of "
+            f"process {pid} ({user}, {application or 'no application'})",
+            f"psql -c 'SELECT pg_terminate_backend({pid})'",
+        )
+        for (pid, user, application), waiting in counts.most_common()
     ]
-    return sorted(holders, key=lambda holder: (-holder.waiting, holder.pid))
+
+
+def pending_migrations(urls: Iterable[str]) -> list[Component]:
+    """Return an entry with a note if any of the databases needs a schema migration."""
+    with ThreadPoolExecutor() as pool:
+        if not any(pool.map(_is_pending, set(urls))):
+            return []
+    finding = Finding("a schema migration is pending", suggest("db migrate"), severity="note")
+    return [Component(kind="database", name="PostgreSQL", findings=[finding])]
+
+
+def _is_pending(url: str) -> bool:
+    from claim_check.sql.connecting import database  # needs the optional psycopg package
+    from claim_check.sql.migrations import is_pending
+
+    try:
+        return is_pending(database(url))
+    except ClaimCheckError:  # other checks report an unreachable database
+        return False

@@ -1,13 +1,14 @@
-"""Repackages the installed claim-check-sqs as a wheel, without needing the repository, build tools, or a network.
+"""Creates the starter project, which contains the installed claim-check-sqs as a wheel.
 
-A new project contains this wheel. The package isn't in any index, so requiring it by name could install someone else's
-package.
+The package isn't in any index, so requiring it by name could install someone else's package. Repackaging it needs no
+repository, build tools, or network.
 """
 
 import base64
 import csv
 import hashlib
 import io
+import shutil
 import zipfile
 from collections.abc import Iterator, Mapping
 from importlib.metadata import Distribution, distributions
@@ -23,12 +24,19 @@ class NotInstalled(Exception):
     """claim-check-sqs has no installation metadata, or one of its packages is missing."""
 
 
-def write_wheel(folder: Path) -> Path:
-    """Write a wheel of the running version to a folder, and return the wheel's path.
+def create_project(folder: Path, template: Path) -> None:
+    """Copy the template to a folder, and make it require this version. Raise `NotInstalled` if there's none to pack."""
+    wheel = _write_wheel(folder / "vendor")
+    for source in source_files(template):
+        target = folder / source.relative_to(template)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(source, target)
+    ours = f"./{wheel.relative_to(folder).as_posix()}[cli]\n"
+    requirements = folder / "requirements.txt"
+    requirements.write_text(ours + requirements.read_text(encoding="utf-8"), encoding="utf-8", newline="\n")
 
-    Raises:
-        NotInstalled: There is no installation to pack.
-    """
+
+def _write_wheel(folder: Path) -> Path:
     installed = _installation()
     name = f"claim_check_sqs-{installed.version}"
     files: dict[str, bytes] = {}
