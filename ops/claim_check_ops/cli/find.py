@@ -13,6 +13,7 @@ from rich.console import Console
 from rich.filesize import decimal
 
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
+from claim_check_ops.operations.find.results import FoundEvent, SearchResult
 from claim_check_ops.operations.find.search import MAX_ROWS, search
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import Tenants, Types, age_or_time
@@ -23,7 +24,6 @@ from claim_check_ops.shell.text import camel_case, counted, iso
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from claim_check_ops.operations.find.results import FoundEvent, SearchResult
 
 _COMMANDS_PER_STATE: Final = 3
 _GAP_KEYS: Final = ("kind", "place", "text", "count", "command")
@@ -215,3 +215,8 @@ def _gaps(result: SearchResult) -> Iterator[str]:
         yield from terminal.wrapped(f"{', '.join(names)}: {text}".removeprefix(": "), indent=2)
         if command is not None:
             yield from wrapped_command(command, indent=4)
+
+
+def partial_loads(events: Sequence[FoundEvent]) -> list[str]:
+    """Until the console has switched."""
+    return SearchResult(events=events, gaps=(), searched=()).partial_loads
