@@ -22,7 +22,7 @@ from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
 from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS
 from claim_check.webhooks import handler, https
 from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor, FifoOptions, InvalidSettingsError
-from claim_check_cdk.consumers import consumer_checks, queue_consumer
+from claim_check_cdk.consumers import queue_consumer, retry_for
 from claim_check_cdk.consumers.fargate_worker import MAX_GRACE_SECONDS
 from claim_check_cdk.extensions import webhook_delivery
 from claim_check_cdk.routes import subscription_checks
@@ -91,11 +91,11 @@ CONSTANTS = {
     "Deliveries that are waiting for a retry": (limits.SQS_MAX_IN_FLIGHT,),
     "Lifetime of a payload URL": (handler.LINK_SECONDS / 3600,),
     "Events queued by a reconciliation": (limits.INGEST_RECONCILE_RATE,),
-    "Messages per invocation": (1, consumer_checks._MAX_BATCH),
+    "Messages per invocation": (1, queue_consumer._MAX_BATCH),
     "Concurrent invocations": (queue_consumer._MAX_CONCURRENCY, queue_consumer._MAX_CONCURRENCY_OF_STORE),
     "PostgreSQL connections that an app's constructs may open": (postgres_store._MAX_CONNECTIONS,),
     "Title rows above the header": (header._MAX_TITLE_ROWS,),
-    "Duration of a load in Lambda": (queue_consumer._LOAD_SECONDS / 3600,),
+    "Duration of a load in Lambda": (retry_for._LOAD_SECONDS / 3600,),
     "Copy of a blocking or skipped message": (COPY_BYTES / KIB,),
     "SNS subscription filter": (subscription_checks._MAX_ATTRIBUTES, subscription_checks._MAX_COMBINATIONS),
     "Filters with both a prefix and a suffix in one EventBridge rule": (_MAX_COMPLEXITY, _MAX_COMPLEXITY // 2),

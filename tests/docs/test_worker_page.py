@@ -20,7 +20,7 @@ from claim_check import Event
 from claim_check.testing import run_batch
 from claim_check.worker import loop as worker
 from claim_check.worker import queue
-from claim_check_cdk.consumers import fargate_worker, worker_scaling, worker_size
+from claim_check_cdk.consumers import fargate_worker
 from claim_check_ops.cli import app
 from docs.examples.worker import child_process
 from tests.support.examples import load
@@ -124,8 +124,8 @@ def test_the_handler_runs_in_a_worker(capsys, handle):
 @pytest.mark.parametrize(
     "text",
     [
-        f"minus {worker_size.IMAGE_GIB} GiB for the image",
-        f"for {worker_scaling.IDLE_MINUTES} minutes",
+        f"minus {fargate_worker.IMAGE_GIB} GiB for the image",
+        f"for {fargate_worker.IDLE_MINUTES} minutes",
     ],
 )
 def test_the_numbers_on_the_page_match_the_code(text: str) -> None:

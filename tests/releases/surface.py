@@ -184,8 +184,8 @@ def _assigned_attributes(cls: type) -> set[str]:
 
 def arguments(function) -> dict[str, dict]:
     """For each argument, whichever of these it has: a position, being required, a plain default, and choices."""
-    function = inspect.unwrap(function)
     parameters = [one for one in inspect.signature(function).parameters.values() if one.name not in {"self", "cls"}]
+    function = inspect.unwrap(function)  # only now, because a construct's wrapper has the options' defaults
     described = {}
     for position, parameter in enumerate(parameters):
         annotation = _evaluated(parameter.annotation, function)

@@ -18,7 +18,7 @@ _CHECKED_FOLDERS = tuple(str(Path(__file__).parents[2] / folder) for folder in (
 class _Importer(SourceFileLoader):
     @classmethod
     def find_spec(cls, name, path, target=None):
-        if name != "claim_check_cdk.monitoring.silent_alarms":
+        if name != "claim_check_cdk.monitoring.alarm_set":
             return None
         spec = PathFinder.find_spec(name, path, target)
         spec.loader = cls(name, spec.origin)

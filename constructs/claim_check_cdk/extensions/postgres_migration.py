@@ -7,17 +7,16 @@ through a tunnel.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final, cast
+from typing import Final, Unpack, cast
 
 from aws_cdk import CfnResource, Duration, Stack, triggers
-from aws_cdk import aws_logs as logs
 from constructs import Construct, IConstruct
 
 from claim_check.settings import MigrationSettings
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
+from claim_check_cdk.functions.function_options import FunctionProps
 from claim_check_cdk.rules.vpc_endpoints import endpoints_of
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
@@ -56,8 +55,7 @@ class PostgresMigration(Construct):
         *,
         store: PostgresStore,
         owner: PostgresStore | None = None,
-        log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
-        function_options: Mapping[str, Any] | None = None,
+        **props: Unpack[FunctionProps],
     ) -> None:
         """Create the function and its trigger.
 
@@ -67,8 +65,7 @@ class PostgresMigration(Construct):
             store: The database to migrate. Pass the same store that your pipelines and outboxes use.
             owner: A store for the same database, but with the database user that should own the tables. By default, the
                 user in ``store`` owns the tables.
-            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
-            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc_subnets``.
+            props: The options in `FunctionProps`.
 
         Raises:
             InvalidSettingsError: ``owner`` refers to a different database, or ``function_options`` is invalid.
@@ -76,7 +73,12 @@ class PostgresMigration(Construct):
         """
         super().__init__(scope, construct_id)
         owner = owner or store
-        self._check_same_database(store, owner)
+        mistakes = Mistakes(describe(self))
+        if None not in {store.database_name, owner.database_name} and store.database_name != owner.database_name:
+            limit = f"must be the same database as store, {store.database_name}"
+            fix = "give owner the same database_name as store"
+            mistakes.add("owner", f"database {owner.database_name}", limit, fix)
+        mistakes.raise_all()
         runner = ClaimCheckFunction(
             self,
             "Function",
@@ -84,8 +86,7 @@ class PostgresMigration(Construct):
             environment=MigrationSettings.to_environment(database=owner.table_name),
             timeout=Duration.minutes(_TIMEOUT_MINUTES),
             store=owner,
-            log_retention=log_retention,
-            function_options=function_options,
+            **props,
         )
         runner.acknowledge_no_dead_letter_queue("It is invoked synchronously, and its failure fails the deployment.")
         self.function = runner.function
@@ -108,17 +109,6 @@ class PostgresMigration(Construct):
         resource.add_property_override("Version", self.function.current_version.function_arn)
         resource.add_property_override("Database", owner.table_name)
         resource.add_property_override("Servers", [one.ref for one in servers if isinstance(one, CfnResource)])
-
-    def _check_same_database(self, store: PostgresStore, owner: PostgresStore) -> None:
-        mistakes = Mistakes(describe(self))
-        mistakes.require(
-            None in {store.database_name, owner.database_name} or store.database_name == owner.database_name,
-            "owner",
-            f"database {owner.database_name}",
-            f"must be the same database as store, {store.database_name}",
-            "give owner the same database_name as store",
-        )
-        mistakes.raise_all()
 
     def _network(self, owner: PostgresStore) -> list[IConstruct]:
         """Return the network resources that the migration must wait for: the VPC, and its endpoints in this stack.

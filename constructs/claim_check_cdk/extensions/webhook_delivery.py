@@ -3,31 +3,27 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
-from typing import Any, Final, TypedDict, Unpack, cast
+from typing import Final, Unpack, cast
 
-from aws_cdk import Duration, RemovalPolicy, Size, Stack
+from aws_cdk import Duration, RemovalPolicy, Stack
 from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_lambda as lambda_
-from aws_cdk import aws_logs as logs
-from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_secretsmanager as secretsmanager
-from aws_cdk import aws_sns as sns
 from constructs import Construct
 
-from claim_check.settings import InlineMode, ProducerSettings, WebhookSettings
+from claim_check.settings import ProducerSettings, WebhookSettings
 from claim_check.spec.limits import (
     MAX_RETRY_DELAY_SECONDS,
     SQS_MAX_BATCH_ENTRIES,
+    SQS_MAX_RECEIVE_COUNT,
     WEBHOOK_DELAYS,
     WEBHOOK_RETRY_AFTER_SECONDS,
 )
 from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, TTL
-from claim_check.spec.wire_format import Compression
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import HOUR, format_seconds
@@ -35,11 +31,11 @@ from claim_check_cdk.base.findings import report_at_synth
 from claim_check_cdk.base.registry import Registry, is_same_resource
 from claim_check_cdk.base.tokens import known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported
-from claim_check_cdk.buckets.extended_client import ForeignMessages
-from claim_check_cdk.consumers.queue_consumer import set_environment
+from claim_check_cdk.consumers.consumer_function import set_environment
+from claim_check_cdk.consumers.props import HandlerProps
 from claim_check_cdk.functions.claim_check_function import reject_own_options
-from claim_check_cdk.parts import PipelineBucket, PipelineInbox
 from claim_check_cdk.pipeline.claim_check_pipeline import WEBHOOK_HANDLER, ClaimCheckPipeline
+from claim_check_cdk.pipeline.props import EventProps
 from claim_check_cdk.policies.service_access import grant_key
 from claim_check_cdk.queues.message_queue import MessageQueue
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
@@ -47,11 +43,7 @@ from claim_check_cdk.retention_plan import RetentionPlan
 from claim_check_cdk.routes.bucket_events import BucketEvents
 from claim_check_cdk.rules.keys import check_key_is_retained
 from claim_check_cdk.stores.exclusive import check_default_name
-from claim_check_cdk.stores.postgres_store import PostgresStore
 from claim_check_cdk.stores.tables import DomainTable, grant_actions
-
-_MAX_RECEIVES: Final = 1000
-"""The SQS maximum for maxReceiveCount. Messages are received repeatedly while their endpoint is paused."""
 
 _MAX_DELAYS: Final = 60 * HOUR
 """The limit for the sum of the retry delays, so that retries end well before the queue's retention of 4 days."""
@@ -82,47 +74,11 @@ _FIXES: Final = {
 """The `ClaimCheckPipeline` arguments that `WebhookDelivery` doesn't accept, each with the fix to suggest."""
 
 
-class WebhookPipelineOptions(TypedDict, total=False):
-    """The `ClaimCheckPipeline` arguments that `WebhookDelivery` accepts and passes on."""
-
-    handler_package: Path | str | None
-    handler_environment: Mapping[str, str] | None
-    requirements_lock: Path | str | None
-    consumer_name: str | None
-    bucket: PipelineBucket | s3.IBucket | None
-    inbox: PipelineInbox | dynamodb.ITable | None
-    store: PostgresStore | None
-    retention_terms: RetentionTerms | None
-    event_types: Mapping[str, Collection[int]] | None
-    tenants: Collection[str] | None
-    content_types: Collection[str] | None
-    max_payload: Size | None
-    expansion_factor: float
-    concurrent_records: int | None
-    memory_size_mib: int | None
-    ephemeral_storage: Size | None
-    batch_size: int | None
-    max_concurrency: int | None
-    provisioned_pollers: lambda_.ProvisionedPollerConfig | None
-    keep_messages: bool
-    inline: InlineMode | None
-    inline_limit: Size | None
-    compression: Compression | None
-    fair_queues: bool
-    foreign: ForeignMessages | None
-    max_age: Duration | None
-    alarms: bool
-    alarm_topic: sns.ITopic | None
-    access_logs_bucket: s3.IBucket | None
-    encryption_key: kms.IKey | None
-    tracing: bool
-    log_tracebacks: bool
-    log_retention: logs.RetentionDays
-    function_options: Mapping[str, Any] | None
-    event_source_options: Mapping[str, Any] | None
+class WebhookProps(HandlerProps, EventProps, total=False):
+    """The `ClaimCheckPipeline` options that `WebhookDelivery` accepts and passes on."""
 
 
-@checks_arguments(tokens=("batch_size", "inline", "max_concurrency"))
+@checks_arguments(tokens=("batch_size", "inline", "max_concurrency"), unchecked=_FIXES)
 class WebhookDelivery(Construct):
     """Delivers each event to the HTTPS endpoints that are registered for its tenant.
 
@@ -165,9 +121,13 @@ class WebhookDelivery(Construct):
         *,
         retry_delays: Sequence[Duration] | None = None,
         allow_private: bool = False,
-        **pipeline: Unpack[WebhookPipelineOptions],
+        **props: Unpack[WebhookProps],
     ) -> None:
         """Create the pipeline and the table.
+
+        It takes a pipeline's options, except ``handler``, ``timeout``, ``max_attempts``, ``retry_for``,
+        ``payload_access``, ``isolate_tenants``, and those that configure the queue. Here, ``max_concurrency`` defaults
+        to 20, and ``batch_size`` to 10.
 
         Args:
             scope: The parent construct, usually your stack.
@@ -179,10 +139,7 @@ class WebhookDelivery(Construct):
                 delays must fit in 60 hours. A delay over 11 hours is split into equal parts, with an extra attempt
                 between them, because SQS can't hide a message for much longer.
             allow_private: Whether to allow endpoints with private IP addresses.
-            pipeline: Additional arguments for `ClaimCheckPipeline`, such as ``bucket`` or ``alarm_topic``. You can't
-                pass ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``,
-                or arguments that configure the queue. Here, ``max_concurrency`` defaults to 20, and ``batch_size``
-                to 10.
+            props: The options in `WebhookProps`.
 
         Raises:
             InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
@@ -193,21 +150,21 @@ class WebhookDelivery(Construct):
             delays = [int(delay.to_seconds()) for delay in retry_delays]
         mistakes = Mistakes(describe(self))
         _check_delays(mistakes, delays)
-        _check_arguments(mistakes, pipeline)
-        reject_own_options(mistakes, WebhookDelivery, pipeline.get("function_options") or {})
+        _check_arguments(mistakes, props)
+        reject_own_options(mistakes, WebhookDelivery, props.get("function_options") or {})
         mistakes.raise_all()
         delays = [part for delay in delays for part in _split(delay)]
 
-        key = pipeline.get("encryption_key")
+        key = props.get("encryption_key")
         timeout = Duration.seconds(_TIMEOUT_SECONDS)
+        # Messages are received repeatedly while their endpoint is paused.
         queue = MessageQueue(
-            self, "Queue", function_timeout=timeout, max_receive_count=_MAX_RECEIVES, encryption_key=key
+            self, "Queue", function_timeout=timeout, max_receive_count=SQS_MAX_RECEIVE_COUNT, encryption_key=key
         )
         self.endpoints = DomainTable(
             self, "Endpoints", partition_key=PARTITION_KEY, sort_key=SORT_KEY, encryption_key=key
         ).table
-        cfn_table = self.endpoints.node.default_child
-        assert isinstance(cfn_table, dynamodb.CfnTable)  # noqa: S101 - narrows the type for mypy
+        cfn_table = cast("dynamodb.CfnTable", self.endpoints.node.default_child)
         cfn_table.time_to_live_specification = dynamodb.CfnTable.TimeToLiveSpecificationProperty(
             attribute_name=TTL, enabled=True
         )
@@ -230,9 +187,9 @@ class WebhookDelivery(Construct):
             payload_access="none",
             max_attempts=1 + len(delays),
             retry_for=Duration.seconds(0),
-            **_pipeline_options(construct_id, pipeline),
+            **_pipeline_options(construct_id, props),
         )
-        if not pipeline.get("consumer_name"):
+        if not props.get("consumer_name"):
             check_default_name(self, construct_id, self.pipeline.inbox.table)
         function = self.pipeline.function
         before_send = ProducerSettings.variable("before_send_seconds")
@@ -245,8 +202,8 @@ class WebhookDelivery(Construct):
         set_environment(self, function, {**settings, before_send: self.pipeline.producer_environment()[before_send]})
         grant_actions(function, self.endpoints, "GetItem", "Query", "UpdateItem")
         self._grant_secret(function, key)
-        event_types = pipeline.get("event_types")
-        tenants = pipeline.get("tenants")
+        event_types = props.get("event_types")
+        tenants = props.get("tenants")
         # A presigned payload link works with the permissions of the role that signed it, so the function needs read
         # access.
         self.pipeline.bucket.grant_read(function, event_types=event_types, tenants=tenants)
@@ -303,23 +260,14 @@ def _split(delay: int) -> list[int]:
 
 def _check_arguments(mistakes: Mistakes, arguments: Mapping[str, object]) -> None:
     for name, value in arguments.items():
-        if name in WebhookPipelineOptions.__optional_keys__:
-            continue
-        if name not in _FIXES:
-            mistakes.add(name, "given", "is not an argument of WebhookDelivery", "check its spelling")
-        elif not _has_no_effect(name, value):
+        is_no_window = name == "max_batching_window" and isinstance(value, Duration) and known_seconds(value) == 0
+        if name in _FIXES and not (value is None or value is False or is_no_window):
             mistakes.add(name, "given", "cannot be set for a WebhookDelivery", _FIXES[name])
 
 
-def _has_no_effect(name: str, value: object) -> bool:
-    if name == "max_batching_window" and isinstance(value, Duration):
-        return known_seconds(value) == 0
-    return value is None or value is False
-
-
-def _pipeline_options(construct_id: str, given: WebhookPipelineOptions) -> WebhookPipelineOptions:
+def _pipeline_options(construct_id: str, given: WebhookProps) -> WebhookProps:
     """Return the pipeline's arguments, with the defaults and additions that webhooks need."""
-    options = cast("WebhookPipelineOptions", {name: value for name, value in given.items() if name not in _FIXES})
+    options = cast("WebhookProps", {name: value for name, value in given.items() if name not in _FIXES})
     options.setdefault("consumer_name", construct_id)
     if given.get("batch_size") is None:
         options["batch_size"] = SQS_MAX_BATCH_ENTRIES  # the handler is thread-safe, and mostly waits

@@ -1,18 +1,22 @@
-"""The defaults and checks for ``function_options``, which constructs pass on to ``aws_lambda.Function``."""
+"""The options of every construct that has a function, and the defaults and checks for ``function_options``."""
 
 from __future__ import annotations
 
 import inspect
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from pathlib import Path
+from typing import Annotated, Any, Final, TypedDict
 
 from aws_cdk import PhysicalName
 from aws_cdk import aws_lambda as lambda_
+from aws_cdk import aws_logs as logs
+from aws_cdk import aws_sns as sns
 from constructs import Construct
 
 from claim_check.settings import OutboxSettings, ProducerSettings
 from claim_check.spec.environment import SETTING_PREFIX
+from claim_check_cdk.base.arguments import Default
 from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.stores.postgres_store import PostgresStore
@@ -28,6 +32,42 @@ _DESTINATIONS: Final = {
 """The destination for each kind of target other than a queue, keyed by an attribute that identifies the kind."""
 
 
+class FunctionProps(TypedDict, total=False):
+    """The options of every construct that creates a Lambda function."""
+
+    tracing: Annotated[bool, Default(value=True)]
+    """Whether to turn on X-Ray active tracing. Lambda does the sampling, so your function imports nothing extra."""
+    log_retention: Annotated[logs.RetentionDays, Default(logs.RetentionDays.ONE_MONTH)]
+    """How long CloudWatch Logs keeps the logs. Defaults to one month."""
+    function_options: Mapping[str, Any] | None
+    """Additional arguments for ``aws_lambda.Function``, such as ``vpc``, ``layers``, ``architecture``, ``runtime``
+    (Python 3.11 or newer), or ``log_group``, which keeps its own retention. By default, a function runs Python 3.14
+    (3.13 if your CDK lacks it) on arm64, outside a VPC."""
+
+
+class ExtensionProps(FunctionProps, total=False):
+    """The options of the constructs that run the library's own code beside a pipeline."""
+
+    handler_package: Path | str | None
+    """Pass the pipeline's ``handler_package`` to have the functions share one asset. By default, the asset contains
+    only the library."""
+    alarm_topic: sns.ITopic | None
+    """An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. Defaults to that of the first
+    pipeline whose topic is in the same stack."""
+
+
+def function_arguments(props: Mapping[str, Any], *, is_first: bool = True) -> dict[str, Any]:
+    """Return those of a construct's options that it passes on to a `ClaimCheckFunction`.
+
+    Only a construct's first function gets a fixed ``function_name``, because two functions can't share one.
+    """
+    names = (*FunctionProps.__annotations__, "handler_package", "requirements_lock")
+    options = dict(props.get("function_options") or {})
+    if not is_first and options.get("function_name") != PhysicalName.GENERATE_IF_NEEDED:
+        options.pop("function_name", None)
+    return {name: props[name] for name in names if name in props} | {"function_options": options}
+
+
 def default_options(store: PostgresStore | None) -> dict[str, Any]:
     """Return the options that apply unless the user overrides them."""
     return {
@@ -40,35 +80,14 @@ def default_options(store: PostgresStore | None) -> dict[str, Any]:
 
 def with_environment(options: Mapping[str, Any], variables: Mapping[str, str]) -> dict[str, Any]:
     """Return the options with these environment variables added, and with the log level that they call for."""
-    merged = {
-        **options,
-        "environment": {
-            "POWERTOOLS_TRACER_CAPTURE_RESPONSE": "false",
-            **(options.get("environment") or {}),
-            **variables,
-        },
-    }
-    return _log_level_options(merged) | merged
-
-
-def without_fixed_name(options: Mapping[str, Any] | None) -> dict[str, Any]:
-    """Return the options for a construct's further functions, which can't share the first one's name."""
-    remaining = dict(options or {})
-    if remaining.get("function_name") != PhysicalName.GENERATE_IF_NEEDED:
-        remaining.pop("function_name", None)
-    return remaining
-
-
-def _log_level_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the options that lower Lambda's log level if Powertools logs at DEBUG.
-
-    With JSON logs, Lambda drops lines below its own application log level, which is INFO by default.
-    """
-    wants_debug = str(options["environment"].get("POWERTOOLS_LOG_LEVEL")).upper() == "DEBUG"
+    environment = {"POWERTOOLS_TRACER_CAPTURE_RESPONSE": "false", **(options.get("environment") or {}), **variables}
+    merged = {**options, "environment": environment}
+    wants_debug = str(environment.get("POWERTOOLS_LOG_LEVEL")).upper() == "DEBUG"
     is_json = options["logging_format"] == lambda_.LoggingFormat.JSON
     if wants_debug and is_json and "application_log_level" not in options:
-        return {"application_log_level_v2": lambda_.ApplicationLogLevel.DEBUG}
-    return {}
+        # With JSON logs, Lambda drops lines below its own application log level, which is INFO by default.
+        merged.setdefault("application_log_level_v2", lambda_.ApplicationLogLevel.DEBUG)
+    return merged
 
 
 def is_supported_python(runtime: lambda_.Runtime) -> bool:
@@ -100,36 +119,20 @@ def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[st
 
 def check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
     """Record a mistake for each unknown option, and for an invalid architecture, log group, runtime, or destination."""
-    known_options = inspect.signature(lambda_.Function.__init__).parameters
-    for name in options:
-        if name not in known_options:
-            mistakes.add(
-                "function_options", repr(name), "is not an argument of aws_lambda.Function", "correct its name"
-            )
-    mistakes.require(
-        isinstance(options["architecture"], lambda_.Architecture),
-        "architecture",
-        repr(options["architecture"]),
-        "must be a lambda_.Architecture",
-        "use lambda_.Architecture.ARM_64 or X86_64",
-    )
-    log_group = options.get("log_group")
-    mistakes.require(
-        log_group is None or hasattr(log_group, "log_group_arn"),
-        "log_group",
-        repr(log_group),
-        "must be a logs.ILogGroup",
-        "pass a logs.LogGroup, or import one with logs.LogGroup.from_log_group_name()",
-    )
+    for name in sorted(options.keys() - inspect.signature(lambda_.Function.__init__).parameters.keys()):
+        mistakes.add("function_options", repr(name), "is not an argument of aws_lambda.Function", "correct its name")
+    if not isinstance(architecture := options["architecture"], lambda_.Architecture):
+        fix = "use lambda_.Architecture.ARM_64 or X86_64"
+        mistakes.add("architecture", repr(architecture), "must be a lambda_.Architecture", fix)
+    if (log_group := options.get("log_group")) is not None and not hasattr(log_group, "log_group_arn"):
+        fix = "pass a logs.LogGroup, or import one with logs.LogGroup.from_log_group_name()"
+        mistakes.add("log_group", repr(log_group), "must be a logs.ILogGroup", fix)
     runtime = options["runtime"]
-    is_runtime = isinstance(runtime, lambda_.Runtime)
-    mistakes.require(
-        is_runtime and is_supported_python(runtime),
-        "runtime",
-        runtime.name if is_runtime else repr(runtime),
-        "the runtime library needs Python 3.11 or newer",
-        f"use lambda_.Runtime.{DEFAULT_RUNTIME}",
-    )
+    if not isinstance(runtime, lambda_.Runtime) or not is_supported_python(runtime):
+        limit = "the runtime library needs Python 3.11 or newer"
+        mistakes.add(
+            "runtime", getattr(runtime, "name", repr(runtime)), limit, f"use lambda_.Runtime.{DEFAULT_RUNTIME}"
+        )
     for name in ("on_failure", "on_success"):
         _check_destination(mistakes, name, options.get(name))
 

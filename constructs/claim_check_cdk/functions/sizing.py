@@ -10,7 +10,7 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-from claim_check.settings import PayloadAccess
+from claim_check.settings import PayloadAccess, memory_for_payloads
 from claim_check.spec.limits import (
     DEFAULT_MEMORY_MIB,
     FUNCTION_BASE_MEMORY_MIB,
@@ -20,6 +20,7 @@ from claim_check.spec.limits import (
     MIB,
     STREAM_BYTES_PER_RECORD,
 )
+from claim_check_cdk.base.validation import Mistakes
 
 COMFORTABLE_MEMORY_MIB: Final = DEFAULT_MEMORY_MIB
 """The lowest computed memory size. Lambda allocates CPU in proportion to memory, so less would be slow."""
@@ -122,6 +123,32 @@ class Sizing:
             elif given < least:
                 refusals.append((argument, f"{given} MiB", needed))
         return refusals
+
+
+@dataclass(frozen=True, slots=True)
+class ConsumerSize:
+    """The memory and temporary storage of a function or worker, with the `Sizing` that they were computed from."""
+
+    sizing: Sizing
+    memory_mib: int
+    temp_mib: int
+
+    def check(self, mistakes: Mistakes, *, in_lambda: bool, largest: str) -> None:
+        """Report a size that is too small for the payloads, or too large for Lambda."""
+        refusals = self.sizing.refusals(memory_mib=self.memory_mib, temp_mib=self.temp_mib, in_lambda=in_lambda)
+        for name, value, limit in refusals:
+            need_less = ways_to_need_less(self.sizing, largest, storage=name == "ephemeral_storage")
+            mistakes.add(name, value, limit, fix_for_size("choose a size that fits", need_less))
+
+    def settings(self) -> dict[str, object]:
+        """Return the consumer's settings that follow from its size."""
+        return {
+            "payload_access": self.sizing.access,
+            "memory_budget_bytes": memory_for_payloads(self.memory_mib),
+            "temp_budget_bytes": self.temp_mib * MIB,
+            "expansion": self.sizing.expansion,
+            "concurrency": self.sizing.concurrent_records,
+        }
 
 
 def ways_to_need_less(sizing: Sizing, argument: str = "max_payload", *, storage: bool = False) -> str:

@@ -1,15 +1,21 @@
-"""Alarm rules for a consumer's queue and dead-letter queue (DLQ), shared by pipelines and ingests."""
+"""The alarms that pipelines and ingests share: on a queue, its dead-letter queue (DLQ), and the routes to it."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, cast
 
+from aws_cdk import Stack, Token
+from aws_cdk import aws_events as events
+from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
+from constructs import IConstruct
 
 from claim_check.metrics import Metric
 from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
 from claim_check_cdk.base.durations import HOUR, format_seconds
+from claim_check_cdk.base.tokens import differ
 from claim_check_cdk.monitoring.alarm_set import (
     HOURLY_GAP,
     MESSAGES_VISIBLE,
@@ -58,74 +64,77 @@ _QUEUE: Final = {
     ),
 }
 
+_LOST_EVENTS: Final = "LostEvents"
+_LOST_BY_RULE: Final = Rule(
+    metric="InvocationsFailedToBeSentToDlq",
+    periods=HOURLY_GAP,
+    what_to_do="Events are being lost: they reach neither the queue nor its queue of undelivered events. Check that "
+    "the queues' KMS key is enabled, and that its policy and theirs allow SNS or EventBridge. Then follow the runbook "
+    "to recover the events.",
+)
+_LOST_BY_TOPIC: Final = replace(_LOST_BY_RULE, metric="NumberOfNotificationsFailedToRedriveToDlq")
 
-def queue_rules(age: int, blocking_retention: int | None, *, age_alarm: str) -> dict[str, Rule]:
-    """Return the alarm rules for a queue's SQS metrics.
 
-    The consumer has its own alarm for messages that are processed late. ``age_alarm`` is that alarm's ID, and ``age``
-    is its threshold in seconds. The returned rules include a fallback for that alarm.
+def watch_queue(alarms: AlarmSet, queue: sqs.IQueue, age: int, blocking_retention: int | None, age_alarm: str) -> None:
+    """Add the alarms on a queue's SQS metrics.
+
+    ``age_alarm`` is the ID of the consumer's own alarm for late messages, and ``age`` is its threshold. ``QueueAge`` is
+    the fallback for when the consumer emits no metrics, so its threshold is higher. For a FIFO queue with
+    ``on_poison="block"``, it's half of the retention.
     """
-    return {**_QUEUE, **_unread_queue(age, blocking_retention, age_alarm)}
-
-
-def warn_of_late_age_alarm(alarms: AlarmSet, queue: sqs.IQueue) -> None:
-    """Warn at synthesis if the queue's messages expire before they can trigger ``QueueAge``."""
-    if alarm := alarms.alarms.get("QueueAge"):
-        check_final_template(alarm, partial(check_age_alarm, queue, alarm))
+    if blocking_retention is None:
+        threshold = int(1.5 * age)
+        what_to_do = (
+            f"The oldest message in the queue is old. If {age_alarm} is in ALARM too, messages are only processed "
+            "late. If not, no consumer reads the queue: check whether the event source mapping is enabled, and the "
+            "function; or whether a worker is running."
+        )
+    else:
+        threshold = blocking_retention // 2
+        what_to_do = (
+            f"{_half_of(blocking_retention)} If the consumer emits no metrics, it does not read the queue: check the "
+            "event source mapping and the function, or the worker, and lengthen the retention of the queue meanwhile."
+        )
+    too_old = Rule(
+        metric="ApproximateAgeOfOldestMessage",
+        statistic="Maximum",
+        threshold=threshold,
+        datapoints=3,
+        periods=5,
+        what_to_do=what_to_do,
+    )
+    alarms.add({**_QUEUE, "QueueAge": too_old}, queue_metrics(queue))
+    alarm = alarms.alarms["QueueAge"]
+    check_final_template(alarm, partial(check_age_alarm, queue, alarm))
 
 
 def watch_dead_letters(alarms: AlarmSet, dead_letter_queue: sqs.IQueue, retention: int) -> None:
-    """Add alarms for newly dead-lettered messages, and for messages that will soon expire from the DLQ.
-
-    Without these alarms, both cases would go unnoticed while the main DLQ alarm is already in ALARM.
-    """
-    alarms.add(_growing(alarms.metrics), queue_metrics(dead_letter_queue))
-    alarms.add(_expiring(retention), queue_metrics(dead_letter_queue))
-
-
-def _growing(consumer: Metrics) -> dict[str, Rule]:
-    """Return the alarm rule for new dead letters.
-
-    No metric counts the messages that SQS itself moves, so the alarm also watches the DLQ's size. That includes hidden
-    messages, because listing a DLQ hides them for a moment.
-    """
-    return {
-        "NewDeadLetters": Rule(
-            metric="sent + IF(DIFF(visible + hidden) > 0, 1, 0)",
-            operands={"sent": Operand(Metric.DEAD_LETTERED, source=consumer), **_MESSAGES},
-            periods=HOURLY_GAP,
-            what_to_do="Messages were dead-lettered in the last hour. List them by reason with 'claim-check dlq list', "
-            "fix the cause, then redrive a few and watch.",
-        )
-    }
-
-
-def _expiring(retention: int) -> dict[str, Rule]:
-    """Return the alarm rule for a DLQ that has held messages for half of its retention period.
-
-    SQS's age metric can't be used, because it skips messages that have been received three times, and listing a DLQ
-    receives its messages. Instead, the alarm checks that the DLQ had messages in every hour.
-
-    SQS retention is at most 14 days, so the alarm looks back at most seven days. That just fits CloudWatch's longest
-    evaluation window.
-
-    Alarming halfway leaves an operator time to act. With the defaults, a message expires 14 days after it was sent, and
-    spends up to four of those days in the source queue. The alarm fires after seven more days, so at least three days
-    remain.
-    """
+    """Add alarms for new dead letters and for expiring ones, which go unnoticed while the main DLQ alarm is on."""
+    # No metric counts the messages that SQS itself moves, so also watch the DLQ's size. That includes hidden messages,
+    # because listing a DLQ hides them for a moment.
+    growing = Rule(
+        metric="sent + IF(DIFF(visible + hidden) > 0, 1, 0)",
+        operands={"sent": Operand(Metric.DEAD_LETTERED, source=alarms.metrics), **_MESSAGES},
+        periods=HOURLY_GAP,
+        what_to_do="Messages were dead-lettered in the last hour. List them by reason with 'claim-check dlq list', "
+        "fix the cause, then redrive a few and watch.",
+    )
+    # SQS's age metric skips messages that have been received three times, and listing a DLQ receives them. So check
+    # that the DLQ had messages in every hour for half of its retention. That's at most seven days, which just fits
+    # CloudWatch's longest window. By default, a message spends up to four of its 14 days in the source queue, so an
+    # operator has at least three days to act.
     hours = max(1, retention // 2 // HOUR)
-    return {
-        "DeadLettersExpiring": Rule(
-            metric="visible + hidden",
-            operands=_MESSAGES,
-            datapoints=hours,
-            periods=hours,
-            period_seconds=HOUR,
-            what_to_do=f"The dead-letter queue has had messages for {format_seconds(hours * HOUR)}, and SQS deletes "
-            "them when its retention ends. See their deadlines with 'claim-check dlq list', and redrive, export, or "
-            "delete them.",
-        )
-    }
+    expiring = Rule(
+        metric="visible + hidden",
+        operands=_MESSAGES,
+        datapoints=hours,
+        periods=hours,
+        period_seconds=HOUR,
+        what_to_do=f"The dead-letter queue has had messages for {format_seconds(hours * HOUR)}, and SQS deletes them "
+        "when its retention ends. See their deadlines with 'claim-check dlq list', and redrive, export, or delete "
+        "them.",
+    )
+    alarms.add({"NewDeadLetters": growing, "DeadLettersExpiring": expiring}, queue_metrics(dead_letter_queue))
 
 
 def blocked_groups(retention: int) -> dict[str, Rule]:
@@ -149,39 +158,41 @@ def blocked_groups(retention: int) -> dict[str, Rule]:
     }
 
 
-def _unread_queue(age: int, blocking_retention: int | None, age_alarm: str) -> dict[str, Rule]:
-    """Return the alarm rule for SQS's own age metric, which catches a queue that no consumer reads.
-
-    This alarm is a fallback for when the consumer emits no metrics, so its threshold is higher than ``age``. For a FIFO
-    queue with ``on_poison="block"``, the threshold is half of the retention.
-    """
-    if blocking_retention is None:
-        threshold = int(1.5 * age)
-        what_to_do = (
-            f"The oldest message in the queue is old. If {age_alarm} is in ALARM too, messages are only processed "
-            "late. If not, no consumer reads the queue: check whether the event source mapping is enabled, and the "
-            "function; or whether a worker is running."
-        )
-    else:
-        threshold = blocking_retention // 2
-        what_to_do = (
-            f"{_half_of(blocking_retention)} If the consumer emits no metrics, it does not read the queue: check the "
-            "event source mapping and the function, or the worker, and lengthen the retention of the queue meanwhile."
-        )
-    return {
-        "QueueAge": Rule(
-            metric="ApproximateAgeOfOldestMessage",
-            statistic="Maximum",
-            threshold=threshold,
-            datapoints=3,
-            periods=5,
-            what_to_do=what_to_do,
-        )
-    }
-
-
 def _half_of(retention: int) -> str:
     return (
         f"The oldest message has reached half of the queue's retention of {format_seconds(retention)}. There is no "
         "dead-letter queue: a message that expires is lost, and its group continues without it."
     )
+
+
+def watch_route(
+    alarms: AlarmSet, route: IConstruct, source: sns.ITopic | events.IEventBus | None = None, *, prefix: str = ""
+) -> None:
+    """Add an alarm on lost events for an SNS topic, or for each EventBridge rule under the construct ``route``.
+
+    An event is lost if delivery fails both to the queue and to the queue for undelivered events. The two use the same
+    KMS key, so an unusable key blocks both. Only the metrics of the topic or rule then show the loss.
+
+    Rules that already have the alarm are skipped. ``source`` is the topic or event bus that sends the events, and
+    defaults to the default event bus. A source in another account gets no alarm, because its metrics are in that
+    account.
+    """
+    if source is not None and differ(source.env.account, Stack.of(route).account):
+        return
+    if hasattr(source, "topic_arn"):
+        topic = Metrics("AWS/SNS", {"TopicName": cast("sns.ITopic", source).topic_name})
+        alarms.add({_LOST_EVENTS: _LOST_BY_TOPIC}, topic, prefix=prefix)
+        return
+    bus_name = getattr(source, "event_bus_name", "default")
+    rules = [child for child in route.node.find_all() if isinstance(child, events.CfnRule)]
+    for rule in rules:
+        rule_prefix = prefix if rule is rules[0] else f"{prefix}{rule.node.id}"
+        if f"{rule_prefix}{_LOST_EVENTS}" not in alarms.alarms:
+            alarms.add({_LOST_EVENTS: _LOST_BY_RULE}, _rule_metrics(rule, bus_name), prefix=rule_prefix)
+
+
+def _rule_metrics(rule: events.CfnRule, bus_name: str) -> Metrics:
+    dimensions = {"RuleName": Token.as_string(rule.get_att("RuleName"))}  # On a custom bus, Ref is "bus|rule".
+    if bus_name != "default":
+        dimensions["EventBusName"] = bus_name
+    return Metrics("AWS/Events", dimensions)

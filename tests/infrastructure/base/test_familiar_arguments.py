@@ -14,6 +14,7 @@ from claim_check_cdk import (
     PayloadBucket,
     Reconciler,
     S3Ingest,
+    WebhookDelivery,
 )
 from claim_check_cdk.base import familiar_arguments
 from claim_check_cdk.functions import claim_check_function
@@ -35,6 +36,9 @@ from tests.support.templates import new_stack, pipeline, rules_of
         (ClaimCheckPipeline, "max_atempts", "pass max_attempts"),
         (ClaimCheckPipeline, "max_receive_count", "pass max_attempts"),
         (S3Ingest, "max_receive_count", "pass max_attempts"),
+        (S3Ingest, "retry_fro", "pass retry_for"),
+        (WebhookDelivery, "max_concurency", "pass max_concurrency"),
+        (Reconciler, "log_retension", "pass log_retention"),
         (PayloadBucket, "bucket_name", "pass bucket=s3.Bucket(scope, 'Bucket', bucket_name=…"),
         (MessageQueue, "retention_period", "pass retention instead"),
         (AlarmTopic, "removal_policy", "call RemovalPolicies.of("),

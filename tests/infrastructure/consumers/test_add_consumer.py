@@ -14,7 +14,17 @@ from aws_cdk.assertions import Annotations, Match, Template
 from claim_check_cdk import ClaimCheckPipeline, DomainTable, InvalidSettingsError, PipelineDashboard
 from claim_check_cdk.base.tokens import at_synth
 from claim_check_cdk.monitoring.alarm_set import FUNCTION_ALARMS
-from tests.support.templates import findings, make_stack, new_stack, notes_of, only, resources, statements
+from tests.support.templates import (
+    errors_of,
+    findings,
+    imported_queue,
+    make_stack,
+    new_stack,
+    notes_of,
+    only,
+    resources,
+    statements,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -67,12 +77,21 @@ def test_a_pipeline_with_no_lambda_function_has_alarms_and_a_dashboard_but_no_la
     assert not FUNCTION_ALARMS.keys() & pipeline.alarms.alarms.keys()
 
 
-def test_a_function_with_the_wrong_timeout_and_memory_is_rejected() -> None:
+def test_a_function_with_the_wrong_timeout_is_rejected() -> None:
     stack = make_stack()
-    pipeline = without_alarms(stack, "Scans")
-    says = r"timeout 3 s, 128 MiB .*: must have the pipeline's timeout of 180 s, .* 512 MiB"
-    with pytest.raises(InvalidSettingsError, match=says):
-        pipeline.add_consumer(function(stack))
+    with pytest.raises(InvalidSettingsError, match="timeout 3 s: must have the pipeline's timeout of 180 s"):
+        without_alarms(stack, "Scans").add_consumer(function(stack))
+
+
+@pytest.mark.parametrize("is_imported", [False, True])
+def test_a_function_with_too_little_memory_and_storage_fails_synthesis(*, is_imported: bool) -> None:
+    stack = make_stack()
+    queue = imported_queue(stack) if is_imported else None
+    pipeline = without_alarms(stack, "Scans", queue=queue, ephemeral_storage=cdk.Size.gibibytes(1))
+    pipeline.add_consumer(function(stack, **FITTING | {"memory_size": 511}))
+    memory, storage = errors_of(stack, "function-size")
+    assert "MemorySize = 511 MiB: must be at least 512 MiB" in memory
+    assert "must be at least 1024 MiB" in storage
 
 
 def test_a_function_that_is_larger_than_the_pipeline_assumes_gets_a_note_whose_advice_works() -> None:
@@ -154,25 +173,28 @@ def test_an_imported_function_gets_grants_and_a_warning_about_its_environment() 
     assert policy["Roles"] == ["scans"]
 
 
+@pytest.mark.parametrize("is_imported", [False, True])
+@pytest.mark.parametrize("pollers, least", [(None, 10), (lambda_.ProvisionedPollerConfig(maximum_pollers=20), 200)])
+def test_too_little_reserved_concurrency_fails_synthesis(pollers: Any, least: int, *, is_imported: bool) -> None:
+    """Regression test for seek-oss/skuba#1408."""
+    stack = make_stack()
+    queue = imported_queue(stack) if is_imported else None
+    options = {"reserved_concurrent_executions": least - 1}
+    without_alarms(stack, "Scans", handler=HANDLER, queue=queue, provisioned_pollers=pollers, function_options=options)
+    (error,) = errors_of(stack, "concurrency")
+    assert f"({least})" in error
+
+
 @pytest.mark.parametrize(
     "settings,says",
     [
-        # Regression test for seek-oss/skuba#1408.
-        ({"function_options": {"reserved_concurrent_executions": 5}}, "must be at least max_concurrency = 10"),
         (
             {"max_concurrency": 10, "provisioned_pollers": lambda_.ProvisionedPollerConfig(maximum_pollers=20)},
             "cannot be combined with provisioned_pollers",
         ),
-        (
-            {
-                "function_options": {"reserved_concurrent_executions": 100},
-                "provisioned_pollers": lambda_.ProvisionedPollerConfig(maximum_pollers=20),
-            },
-            "must be at least 10 x maximum_pollers = 200",
-        ),
         ({"handler": None, "function_options": {"layers": []}}, "handler = None: is required"),
     ],
-    ids=["reserved concurrency", "two limits", "reserved concurrency for pollers", "no handler"],
+    ids=["two limits", "no handler"],
 )
 def test_contradictory_settings_are_rejected(settings: dict[str, Any], says: str) -> None:
     with pytest.raises(InvalidSettingsError, match=says):

@@ -22,7 +22,6 @@ from claim_check_cdk import (
     InvalidSettingsError,
     WebhookDelivery,
 )
-from claim_check_cdk.extensions.webhook_delivery import WebhookPipelineOptions
 from tests.support.pages import EXAMPLES, run_app
 from tests.support.templates import (
     errors_of,
@@ -80,15 +79,11 @@ def test_recursive_loop_detection_lets_the_function_send_to_its_own_queue(option
 
 
 def test_each_pipeline_argument_is_either_supported_or_rejected_with_a_specific_fix():
-    arguments = inspect.signature(ClaimCheckPipeline.__init__).parameters
-    keywords = {name: argument for name, argument in arguments.items() if argument.kind is argument.KEYWORD_ONLY}
-    typed = {name: hint.__forward_arg__ for name, hint in WebhookPipelineOptions.__annotations__.items()}
-    assert typed.items() <= {name: argument.annotation for name, argument in keywords.items()}.items()
-    others = dict.fromkeys(keywords.keys() - typed.keys(), Duration.seconds(1))
+    others = inspect.signature(ClaimCheckPipeline.__init__).parameters.keys()
+    others -= inspect.signature(WebhookDelivery.__init__).parameters.keys()
     with pytest.raises(InvalidSettingsError) as refusal:
-        WebhookDelivery(make_stack(), "Webhooks", **others, max_concurency=5)
-    misspelled = {mistake.argument: "spelling" in mistake.fix for mistake in refusal.value.mistakes}
-    assert misspelled == {**dict.fromkeys(others, False), "max_concurency": True}
+        WebhookDelivery(make_stack(), "Webhooks", **dict.fromkeys(others, Duration.seconds(1)))
+    assert {mistake.argument for mistake in refusal.value.mistakes} == others
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ from aws_cdk.assertions import Template
 import claim_check_cdk as claims
 from claim_check import settings
 from claim_check.spec.limits import DAY_SECONDS, GIB, MIB
-from claim_check_cdk.extensions.webhook_delivery import WebhookPipelineOptions
+from claim_check_cdk.extensions.webhook_delivery import WebhookProps
 from tests.support.simulation.stack import Stack
 from tests.support.templates import HANDLER, PACKAGE, make_function, new_stack, without_function
 
@@ -210,7 +210,7 @@ def test_an_upload_api_gets_its_options(stack):
 
 
 def test_a_webhook_function_gets_its_options_but_still_sends_its_own_messages_inline(stack):
-    passed_on = {name: row for name, row in CONSUMER.items() if name in WebhookPipelineOptions.__optional_keys__}
+    passed_on = {name: row for name, row in CONSUMER.items() if name in WebhookProps.__optional_keys__}
     claims.WebhookDelivery(stack, "Hooks", inline="never", **arguments(WEBHOOKS | passed_on))
     variables = variables_of(stack, "Hooks")
     assert_reached(WEBHOOKS, settings.WebhookSettings.from_environment(variables))
@@ -230,7 +230,7 @@ def test_a_webhook_function_gets_its_options_but_still_sends_its_own_messages_in
         (claims.Outbox.__init__, {*OUTBOX}),
         (claims.Reconciler.__init__, {*RECONCILER}),
         (claims.UploadApi.__init__, {*UPLOADS}),
-        (claims.WebhookDelivery.__init__, {*WEBHOOKS}),
+        (claims.WebhookDelivery.__init__, {*WEBHOOKS, *WebhookProps.__annotations__}),
         (claims.ProducerFunction.__init__, set()),
     ],
 )

@@ -1,0 +1,155 @@
+"""Checks and configures a Lambda function that consumes or publishes a pipeline's events, whoever created it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final, Literal
+
+import jsii
+from aws_cdk import AspectPriority, Aspects, IAspect, Stack
+from aws_cdk import aws_iam as iam
+from aws_cdk import aws_lambda as lambda_
+from aws_cdk import aws_sqs as sqs
+from constructs import Construct, IConstruct
+
+from claim_check.settings import memory_for_payloads
+from claim_check.spec.limits import (
+    MIB,
+)
+from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.tokens import known, known_seconds
+from claim_check_cdk.base.validation import Mistakes
+from claim_check_cdk.consumers.queue_consumer import QueueConsumer
+from claim_check_cdk.functions.versions import renew_version_on_replacement
+from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.mapped_functions import LAMBDA_DEFAULT_SECONDS
+from claim_check_cdk.rules.resource_policies import covers, listed
+from claim_check_cdk.rules.template import Templates
+from claim_check_cdk.stores.postgres_store import PostgresStore
+
+_ALLOW: Final = "Allow"
+
+_PRIORITY: Final = AspectPriority.READONLY - 1
+"""The aspect's priority. It runs after aspects that may grant permissions, and before read-only aspects."""
+
+
+def check_function(
+    mistakes: Mistakes, consumer: QueueConsumer, function: lambda_.IFunction, store: PostgresStore | None
+) -> None:
+    """Report a function that doesn't suit the pipeline. The template rules check its memory and storage."""
+    path = f"'{function.node.path}'"
+    if function.role is None:
+        fix = "import it with lambda_.Function.from_function_attributes(..., role=...)"
+        mistakes.add("function", path, "must have a role that this app can grant permissions to", fix)
+    cfn_function = function.node.default_child
+    if not isinstance(cfn_function, lambda_.CfnFunction):
+        return
+    if Stack.of(cfn_function) is not Stack.of(consumer.scope):
+        mistakes.add(
+            "function",
+            path,
+            f"must be in the same stack as '{consumer.scope.node.path}', because they reference each other",
+            "create the function in the pipeline's stack. You can also create the pipeline in the function's stack, "
+            "but moving a deployed pipeline replaces the queues, bucket, and inbox that it created with empty ones",
+        )
+    if store is not None and store.vpc is not None and cfn_function.vpc_config is None:
+        mistakes.add("function", path, "must be in the VPC of its database", "pass vpc to the function")
+    seconds = known(LAMBDA_DEFAULT_SECONDS if cfn_function.timeout is None else cfn_function.timeout)
+    expected = known_seconds(consumer.timeout)
+    if seconds is not None and expected is not None and seconds != expected:
+        limit = f"must have the pipeline's timeout of {expected} s, which determines the queue's visibility timeout"
+        fix = "change the function, or pass timeout to the pipeline"
+        mistakes.add("function", f"timeout {seconds:.15g} s", limit, fix)
+
+
+def note_unused_size(consumer: QueueConsumer, function: lambda_.IFunction) -> None:
+    """Add a note if a function has more memory or storage than the pipeline assumes by default."""
+    cfn_function = function.node.default_child
+    if not isinstance(cfn_function, lambda_.CfnFunction):
+        return
+    size = consumer.size
+    memory = known(cfn_function.memory_size) or 0
+    temp = known(getattr(cfn_function.ephemeral_storage, "size", None)) or 0
+    arguments = []
+    if consumer.props.get("memory_size_mib") is None and memory > size.memory_mib:
+        arguments.append(f"memory_size_mib={memory:.15g}")
+    if consumer.props.get("ephemeral_storage") is None and temp > size.temp_mib:
+        arguments.append(f"ephemeral_storage=Size.mebibytes({temp:.15g})")
+    if arguments:
+        report(
+            consumer.scope,
+            "unused-memory",
+            f"Payloads can use only {memory_for_payloads(size.memory_mib) // MIB} MiB of memory and {size.temp_mib} "
+            f"MiB of temporary storage, although '{function.node.path}' is larger. To let them use the rest, pass "
+            f"{' and '.join(arguments)} to the pipeline too.",
+        )
+
+
+def set_environment(
+    scope: Construct,
+    function: lambda_.IFunction,
+    variables: Mapping[str, str],
+    *,
+    kind: Literal["consumer", "producer"] = "consumer",
+) -> None:
+    """Set a function's environment variables. If the function is imported, add a warning instead."""
+    if isinstance(function, lambda_.Function):
+        for name, value in variables.items():
+            function.add_environment(name, value)
+        renew_version_on_replacement(function)
+        return
+    work = "process" if kind == "consumer" else "publish"
+    report(
+        scope,
+        f"{kind}-environment",
+        f"This app can't set the environment of '{function.node.path}'. Where that function is defined, set the "
+        f"variables that {kind}_environment() returns, or it won't {work} any messages.",
+    )
+
+
+def allow_loop_if_granted(function: lambda_.IFunction, queue: sqs.IQueue) -> None:
+    """Turn off Lambda's loop detection if the function has permission to send to the queue that it reads.
+
+    Lambda would otherwise stop such a handler after about 16 rounds. A ``RecursiveLoop`` that the app sets is kept. See
+    docs/internals/decisions.md#a-function-that-may-publish-to-its-own-queue-allows-recursive-invocations.
+    """
+    resource = function.node.default_child
+    if isinstance(resource, lambda_.CfnFunction):
+        aspect = _AllowLoop(function, queue)
+        Aspects.of(resource).add(aspect, priority=_PRIORITY)
+        check_final_template(function, aspect.announce)
+
+
+@jsii.implements(IAspect)
+class _AllowLoop:
+    def __init__(self, function: lambda_.IFunction, queue: sqs.IQueue) -> None:
+        self._function = function
+        self._queue = queue
+        self._has_allowed = False
+
+    def visit(self, node: IConstruct) -> None:
+        if isinstance(node, lambda_.CfnFunction) and node.recursive_loop is None and self._may_send():
+            node.recursive_loop = _ALLOW
+            self._has_allowed = True
+
+    def announce(self, templates: Templates) -> Iterator[Finding]:
+        resource = templates.resource_of(self._function) if self._has_allowed else None
+        if resource is not None and resource.raw("RecursiveLoop") == _ALLOW:
+            reason = "the function may publish to its own queue, so Lambda won't stop it, even if the loop never ends"
+            fix = "none if that's intended; to stop it after about 16 rounds, set its recursive_loop to TERMINATE"
+            yield Finding("recursive-loop", resource, f"RecursiveLoop = {_ALLOW}", reason, fix)
+
+    def _may_send(self) -> bool:
+        role = self._function.role
+        constructs = [] if role is None else role.node.find_all()
+        # The CDK moves statements from a full policy into managed policies.
+        policies = [policy for policy in constructs if isinstance(policy, iam.Policy | iam.ManagedPolicy)]
+        statements = [
+            statement for policy in policies for statement in (policy.document.to_json() or {}).get("Statement", ())
+        ]
+        return any(
+            statement.get("Effect") == "Allow"
+            and covers(statement, "sqs:SendMessage")
+            and self._queue.queue_arn in listed(statement.get("Resource"))
+            for statement in statements
+        )
