@@ -1,7 +1,4 @@
-"""Builds an envelope for a message from a producer that doesn't use this library.
-
-The values come from the message's fields and the consumer's defaults.
-"""
+"""Builds the envelope of a foreign message, from its fields and the consumer's defaults."""
 
 from __future__ import annotations
 
@@ -35,11 +32,7 @@ event's identity.
 
 
 def envelope_of(fields: Mapping[str, Any], received: Received, foreign: ForeignMessages) -> Envelope:
-    """Validate envelope fields, fill in the defaults, and return the envelope. None values count as missing.
-
-    Raises:
-        InvalidEnvelope: A field is missing or malformed.
-    """
+    """Validate envelope fields, and fill in the defaults. None counts as missing. Raises `InvalidEnvelope`."""
     document = {name: value for name, value in fields.items() if value is not None}
     document.setdefault("eventVersion", foreign.event_version)
     if is_compressed_reference(document.get("payloadRef")):

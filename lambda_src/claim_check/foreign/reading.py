@@ -13,20 +13,30 @@ Whatever the format, `claim_check.consume.acceptance` then checks the tenant, ev
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import InvalidEnvelope, PermanentError
-from claim_check.foreign import events, extended_client
-from claim_check.foreign.claims import read_claim, reference_in
+from claim_check.foreign import extended_client
 from claim_check.foreign.envelopes import envelope_of
 from claim_check.foreign.extended_client import Found, Received, is_envelope, is_marked, parsed, unwrapped
-from claim_check.foreign.json_text import BYTE_ORDER_MARK, Fields
+from claim_check.foreign.formats import (
+    EVENT_IDS,
+    PARTS,
+    SIZES,
+    is_cloud_event,
+    is_eventbridge_event,
+    read_claim,
+    read_cloud_event,
+    read_eventbridge_event,
+    reference_in,
+)
+from claim_check.foreign.spellings import BYTE_ORDER_MARK, Fields
 from claim_check.messages.envelope import Envelope
-from claim_check.messages.envelope_codec import from_document
-from claim_check.spec.wire_format import ATTRIBUTE_NODE_POINTER, ENVELOPE_VERSION
+from claim_check.messages.envelope_codec import from_document, to_document
+from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_NODE_POINTER, DECODED, ENVELOPE_VERSION
 
 if TYPE_CHECKING:
     from claim_check.foreign.decoder import Translate
@@ -35,14 +45,10 @@ if TYPE_CHECKING:
 
 
 def read(delivery: Delivery, foreign: ForeignMessages, translate: Translate | None = None) -> Found:
-    """Read a message of any format, raw or wrapped by SNS.
-
-    Raises:
-        PermanentError: The message can't be read. The error names the field but never quotes its content.
-    """
+    """Read a message of any format, raw or wrapped by SNS. A `PermanentError` names a field, but never quotes it."""
     received = unwrapped(delivery)
     if is_marked(received):
-        return extended_client.read_received(received, foreign)
+        return extended_client.read(received, foreign)
     envelope = _own_envelope(received.document)
     if envelope is None and translate is not None:
         envelope = translate(received)
@@ -52,7 +58,7 @@ def read(delivery: Delivery, foreign: ForeignMessages, translate: Translate | No
         except RecursionError:
             raise InvalidEnvelope("body: nested too deeply") from None
     if envelope is None:
-        return extended_client.read_received(received, foreign)
+        return extended_client.read(received, foreign)
     return Found(envelope)
 
 
@@ -98,15 +104,15 @@ def _common_format(received: Received, foreign: ForeignMessages) -> Envelope | N
 
 def _event(received: Received, foreign: ForeignMessages) -> Mapping[str, Any] | None:
     document = received.document
-    if events.is_cloud_event(document):
-        return events.read_cloud_event(document, received.body, foreign)
-    if not events.is_eventbridge_event(document):
+    if is_cloud_event(document):
+        return read_cloud_event(document, received.body, foreign)
+    if not is_eventbridge_event(document):
         return None
     if _own_envelope(document["detail"]) is not None:  # our own envelope, sent through a rule without an input path
         return dict(document["detail"])
     if _is_later_envelope(document["detail"]):
         from_document(document["detail"])  # raises UnsupportedVersion
-    return events.read_eventbridge_event(document, received.body, foreign)
+    return read_eventbridge_event(document, received.body, foreign)
 
 
 def _claim(document: Any, foreign: ForeignMessages) -> Mapping[str, Any] | None:
@@ -151,3 +157,133 @@ def _refuse_node_pointer(received: Received, foreign: ForeignMessages) -> None:
             f"attribute {ATTRIBUTE_NODE_POINTER}: a pointer from sqs-extended-client for Node.js, which has no size "
             "and no SHA-256. Fix: send a claim that has both"
         )
+
+
+# --- A decoder's result on a dead letter -----------------------------------------------------------------------------
+
+
+def record_of(delivery: Delivery, translate: Translate) -> dict[str, Any] | None:
+    """Return a decoder's result or error as JSON, or None if a consumer wouldn't call it for this message.
+
+    A dead letter carries this record, because the CLI can't run the decoder's code. A consumer never reads it: it
+    decodes a redriven message again, so a corrected decoder takes effect.
+    """
+    received = for_decoder(delivery)
+    if received is None:
+        return None
+    try:
+        envelope = translate(received)
+    except PermanentError as error:
+        return {"error": str(error)}
+    return {"envelope": None if envelope is None else to_document(envelope)}
+
+
+def recorded_translator(delivery: Delivery) -> Translate | None:
+    """Return a replay of `record_of`, or None if SQS itself moved the message, or the record didn't fit."""
+    record = delivery.noted(ATTRIBUTE_DEAD_LETTERED).get(DECODED)
+    if not isinstance(record, dict):
+        return None
+
+    def translate(_: object) -> Envelope | None:
+        if "error" in record:
+            raise InvalidEnvelope(str(record["error"]))
+        document = record.get("envelope")
+        return None if document is None else from_document(document, binary=True)
+
+    return translate
+
+
+def without_record(delivery: Delivery) -> Delivery:
+    """Return a dead letter for display, without its record, which can contain an object key or a payload."""
+    reason = dict(delivery.noted(ATTRIBUTE_DEAD_LETTERED))
+    if reason.pop(DECODED, None) is None:
+        return delivery
+    attribute = replace(delivery.attributes[ATTRIBUTE_DEAD_LETTERED], value=json.dumps(reason, separators=(",", ":")))
+    return replace(delivery, attributes={**delivery.attributes, ATTRIBUTE_DEAD_LETTERED: attribute})
+
+
+# --- Errors in the producer's own words ------------------------------------------------------------------------------
+
+_IN_CLAIM: Final = {
+    "bucket": ("bucket",),
+    "key": ("key",),
+    "versionId": ("versionId",),
+    "sha256": ("sha256",),
+    "contentType": ("contentType",),
+    "contentLength": SIZES,
+    "uncompressedLength": ("uncompressedLength", *SIZES),
+    "compression": ("compression",),
+}
+_BESIDE_CLAIM: Final = {
+    "messageId": (*EVENT_IDS, "id"),
+    "eventType": ("eventType", "type"),
+    **{
+        name: (name,)
+        for name in ("idempotencyKey", "eventVersion", "tenantId", "correlationId", "occurredAt", "publishedAt")
+    },
+    "domainRef": ("domainRef",),
+}
+_IN_CLOUD_EVENT: Final = {
+    "messageId": ("id",),
+    "idempotencyKey": ("source",),
+    "eventType": ("type",),
+    "occurredAt": ("time",),
+    "correlationId": ("correlationid",),
+    "tenantId": ("tenantid",),
+    "contentType": ("datacontenttype",),
+    "body": ("data",),
+}
+_IN_EVENTBRIDGE: Final = {"messageId": ("id",), "eventType": ("detail-type",), "occurredAt": ("time",)}
+
+_FIX: Final = "Fix: correct it in the producer, or read the message with ForeignMessages(decode=…)"
+
+
+def as_spelled(error: PermanentError, delivery: Delivery) -> PermanentError:
+    """Return an error about an envelope field, with the name that the field has in the message, and a fix."""
+    field, _, problem = str(error).partition(": ")
+    try:
+        body = unwrapped(delivery).body
+    except PermanentError:
+        return error
+    document = parsed(body.removeprefix(BYTE_ORDER_MARK))
+    path = next(_paths(document, field.removeprefix("payloadRef."), ""), None)
+    if path is None or not problem:
+        return error
+    if isinstance(error, InvalidEnvelope) and "Fix:" not in problem:
+        problem += f". {_FIX}"
+    return type(error)(f"{path}: {problem}")
+
+
+def _paths(document: object, field: str, prefix: str) -> Iterator[str]:
+    """Yield the paths in the message that could have supplied an envelope field, in order of precedence."""
+    if not isinstance(document, dict):
+        return
+    if is_cloud_event(document):
+        yield from _spelled(document, _IN_CLOUD_EVENT.get(field, ()), prefix)
+        yield from _in_claim(document.get("data"), field, f"{prefix}data.")
+    elif is_eventbridge_event(document):
+        detail = document["detail"]
+        if is_cloud_event(detail):
+            yield from _paths(detail, field, "detail.")
+            return
+        if Fields(detail).first(*EVENT_IDS) is None or (field == "eventType" and Fields(detail).first(field) is None):
+            yield from _spelled(document, _IN_EVENTBRIDGE.get(field, ()), prefix)
+        yield from _in_claim(detail, field, "detail.")
+        yield from _spelled(document, _IN_EVENTBRIDGE.get(field, ()), prefix)
+    else:
+        yield from _in_claim(document, field, prefix)
+
+
+def _in_claim(document: object, field: str, prefix: str) -> Iterator[str]:
+    if isinstance(document, str):
+        document = parsed(document)
+    if field in _IN_CLAIM:
+        fields = Fields(document)
+        for part in PARTS:
+            yield from _spelled(fields.first(part), _IN_CLAIM[field], f"{prefix}{fields.spelling(part)}.")
+    yield from _spelled(document, (_IN_CLAIM | _BESIDE_CLAIM).get(field, ()), prefix)
+
+
+def _spelled(document: object, names: tuple[str, ...], prefix: str) -> Iterator[str]:
+    if name := Fields(document).spelling(*names):
+        yield prefix + name

@@ -52,7 +52,7 @@ def attributes_of(delivery: Delivery, envelope: Envelope) -> dict[str, Any] | No
         return _merged(_restored(document) or {}, sent, envelope)
     if _is_envelope_of(document, envelope) and ATTRIBUTE_CLAIM_CHECK not in sent:
         return _merged(unknown_fields(document, envelope), sent, envelope)
-    from claim_check.foreign.other_fields import beside_payload  # shortens the usual cold start
+    from claim_check.foreign.formats import beside_payload  # shortens the usual cold start
 
     fields, inside_notification = beside_payload(delivery, envelope)
     return _merged(fields, sent | dict(inside_notification), envelope)

@@ -1,8 +1,4 @@
-"""Converts an envelope to and from JSON. The format's version is 1, or 2 if the payload is compressed.
-
-`encode` serializes an envelope, and `decode` parses it. If a field is invalid, `decode` raises one error that names the
-field.
-"""
+"""Converts an envelope to and from JSON. The format's version is 1, or 2 if the payload is compressed."""
 
 from __future__ import annotations
 
@@ -81,10 +77,7 @@ def to_document(envelope: Envelope) -> dict[str, Any]:
 
 
 def header(envelope: Envelope) -> dict[str, Any]:
-    """Return all of an envelope's JSON fields except the payload.
-
-    The version field ``v`` is always 1 here. `to_document` changes it to 2 if the payload is compressed.
-    """
+    """Return an envelope's JSON fields except the payload. ``v`` is always 1 here."""
     document: dict[str, Any] = {
         "v": ENVELOPE_VERSION,
         "messageId": envelope.message_id,
@@ -227,9 +220,7 @@ def _payload(document: Mapping[str, Any], *, binary: bool, compressed: bool) -> 
 
 def _unless_empty(value: object) -> object:
     """Return None for an object whose fields are all empty, which is how Go serializes an unset struct."""
-    if isinstance(value, dict) and not any(value.values()):
-        return None
-    return value
+    return None if isinstance(value, dict) and not any(value.values()) else value
 
 
 def _binary_inline(fields: Mapping[str, Any]) -> Inline:

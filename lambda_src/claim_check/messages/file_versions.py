@@ -16,11 +16,7 @@ _SAMPLE_BYTES: Final = 64 * KIB
 
 
 def file_version(payload: object) -> tuple[int, ...] | None:
-    """Return a cheap fingerprint of a payload's file or buffer, so that the caller can later detect a modification.
-
-    Most writes change the fingerprint, but not all. Return None if the payload isn't a regular file or a ``BytesIO``
-    buffer, or if it's missing or closed.
-    """
+    """Return a value that most writes change, or None unless the payload is a readable regular file or ``BytesIO``."""
     with suppress(OSError, ValueError):  # the file is missing or closed
         if type(payload) is io.BytesIO:
             content = payload.getvalue()  # doesn't copy the bytes

@@ -24,10 +24,7 @@ from claim_check.messages.json_fields import (
     text_field,
 )
 from claim_check.spec import object_keys
-from claim_check.spec.wire_format import (
-    GZIP,
-    Compression,
-)
+from claim_check.spec.wire_format import GZIP, Compression
 
 UNCOMPRESSED_LENGTH: Final = "uncompressedLength"
 """The field that replaces ``contentLength`` in a compressed claim, so that readers without compression reject it."""
@@ -269,10 +266,7 @@ def to_reference(claim: Claim) -> dict[str, Any]:
 
 
 def is_compressed_reference(fields: object) -> bool:
-    """Return whether a claim's JSON fields describe a compressed payload.
-
-    Use this when there's no envelope version to indicate compression.
-    """
+    """Return whether a claim's JSON fields describe a compressed payload, when no envelope version says so."""
     return isinstance(fields, dict) and UNCOMPRESSED_LENGTH in fields and "contentLength" not in fields
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from claim_check.foreign.extended_client import read
+from claim_check.foreign.extended_client import read, unwrapped
 from claim_check.messages.delivery import from_lambda
 from claim_check.messages.event import Event
 from claim_check.metrics import Metric
@@ -58,7 +58,7 @@ def test_the_golden_messages_combine_each_size_attribute_with_each_pointer_class
 def test_each_golden_message_yields_its_size_and_bucket(path: Path) -> None:
     delivery = from_lambda(record(path))
     assert delivery is not None
-    payload: Any = read(delivery, FOREIGN).envelope.payload
+    payload: Any = read(unwrapped(delivery), FOREIGN).envelope.payload
     assert (payload.bucket, payload.content_length) == (FOREIGN_BUCKET, len(CONTENT))
 
 

@@ -25,10 +25,11 @@ from claim_check.errors import (
     UnsupportedVersion,
     UnverifiedPayload,
 )
+from claim_check.foreign import extended_client
 from claim_check.foreign.extended_client import (
     LEGACY_POINTER_CLASS,
     POINTER_CLASS,
-    read,
+    unwrapped,
 )
 from claim_check.handler.message import Message
 from claim_check.messages.delivery import Delivery, MessageAttribute, from_api, from_lambda
@@ -66,6 +67,10 @@ NEW, LEGACY = ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_LEGACY_PAYLOAD_SIZE
 @pytest.fixture
 def world() -> ForeignWorld:
     return ForeignWorld()
+
+
+def read(delivery, foreign):
+    return extended_client.read(unwrapped(delivery), foreign)
 
 
 def received(body: str, attributes: Mapping[str, MessageAttribute] | None = None, **more: Any) -> Delivery:
