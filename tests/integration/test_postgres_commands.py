@@ -24,8 +24,8 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, OutboxSettings, ProducerSettings, ReconcilerSettings, RelaySettings
 from claim_check.sql import Transaction
 from claim_check.sql.connecting import database
-from claim_check_ops.cli import verify
-from claim_check_ops.discovery.inventory import DeployedFunction
+from claim_check_ops.discovery.catalog import Catalog
+from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.operations.verify.events import TENANT
@@ -168,8 +168,8 @@ def test_reconcile_compares_payloads_with_postgres_rows(place: Place) -> None:
 
 
 def test_verify_passes_and_leaves_no_open_rows(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(verify, "deployed_in", lambda *_: [(ConsumerSettings, DeployedFunction("f", place.variables))])
-    monkeypatch.setattr(verify, "subscriptions_in", lambda _: [])
+    monkeypatch.setattr(Catalog, "functions", lambda *_: [DeployedFunction("f", place.variables)])
+    monkeypatch.setattr(Inventory, "stack_resources", lambda *_: [])
     found = json.loads(place.run("verify", "Stack", "--json"))
     assert (found["succeeded"], found["left"]) == (True, [])
     assert json.loads(place.run("inbox", "list", "--tenant", TENANT, "--json"))["rows"] == []

@@ -26,14 +26,17 @@ from claim_check.settings import (
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.wire_format import ENDPOINT, OrdinaryDomainRef
 from claim_check.webhooks.https import Answer
-from claim_check_ops.cli import catch_up, ingest, outbox, reconcile, send, verify, webhooks
+from claim_check_ops.cli import ingest, outbox, send, verify
+from claim_check_ops.operations import reconcile, webhooks
+from claim_check_ops.operations.catch_up import findings
 from claim_check_ops.operations.dlq.announcement import Announcement
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.report import Report
 from claim_check_ops.operations.erase import erasure
 from claim_check_ops.operations.inbox.rerun import KeptMessages
 from claim_check_ops.operations.verify.checks import Check
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.operations.verify.plan import Plan
+from claim_check_ops.shell.text import iso
 from tests.support import ingest_world, status_world
 from tests.support.dlq_world import ARN, broken
 from tests.support.drop_world import LOCATIONS, notification
@@ -41,7 +44,7 @@ from tests.support.fakes.aws_clients import FakeCloudWatch, FakeLambda, FakeSqs,
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.fakes.stacks import FakeStacks
 from tests.support.fakes.webhooks import InMemoryEndpoints
-from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, documents, settings
+from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, documents
 from tests.support.outbox_world import OutboxWorld, relay_settings
 from tests.support.reconciliation_world import ReconciliationFakes
 from tests.support.replacements import CORRECTED, ReplacementWorld
@@ -173,8 +176,8 @@ def catching_up(cli):
     world = pipeline(cli, load_from=LOCATIONS)
     world.receive(notification(world.drop("acme/loaded")))
     world.drop("acme/missed")
-    cli.patch.setattr(catch_up, "SqsQueue", lambda _: world.queue)
-    cli.patch.setattr(catch_up, "Runtime", world.clock.runtime)
+    cli.patch.setattr(findings, "SqsQueue", lambda _: world.queue)
+    cli.patch.setattr(findings, "Runtime", world.clock.runtime)
     cli.run("catch-up")
     cli.run("catch-up --go")
 
@@ -294,8 +297,9 @@ def endpoints(cli):
     deliveries.world.send(deliveries.world.envelope(b"{}", identity="event", inline=True))
     deliveries.settle()
     cli.clients["secretsmanager"] = Mock(get_secret_value=lambda **_: {"SecretString": "secret"})
-    of_webhooks = WebhookSettings(table="endpoints", secret="unused")
-    cli.patch.setattr(webhooks, "_open", lambda *_: (table, of_webhooks, settings()))
+    os.environ |= status_world.VARIABLES | ConsumerSettings.to_environment(consumer=CONSUMER)
+    os.environ |= WebhookSettings.to_environment(table="endpoints", secret="unused")
+    cli.patch.setattr(webhooks, "_endpoints", lambda _: table)
     cli.patch.setattr(webhooks, "inbox_table", lambda _: FakeInboxReader(deliveries.world.table.rows))
     cli.run("webhooks list")
     cli.run("webhooks show", f"{TENANT} event")
@@ -305,7 +309,7 @@ def endpoints(cli):
 def verification(cli):
     check = Check(CONSUMER, "an event", "completed", iter(["completed"]))
     cli.clients["sqs"] = SimpleNamespace(meta=SimpleNamespace(endpoint_url="https://sqs"))
-    cli.patch.setattr(verify, "_plan", lambda *_: verify._Plan(checks=[check]))
+    cli.patch.setattr(verify, "plan_for", lambda *_, **__: Plan(checks=[check]))
     cli.run("verify", "Documents")
 
 

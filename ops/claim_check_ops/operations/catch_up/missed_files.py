@@ -14,8 +14,16 @@ from itertools import compress
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from claim_check.aws.s3 import is_listed_as_archived, may_be_archived, stored_version
-from claim_check.drops.adoption import History, history_of
-from claim_check.drops.file_rows import KnownFile, adopt, look_up, needs_adoption, read_files, row_key
+from claim_check.drops.file_rows import (
+    History,
+    KnownFile,
+    adopt,
+    history_of,
+    look_up,
+    needs_adoption,
+    read_files,
+    row_key,
+)
 from claim_check.drops.notifications import claim_of_stored, event_of, is_folder
 from claim_check.drops.repeated_uploads import why_not_replaced
 from claim_check.errors import AccessDenied, InvalidSetting, LostLease, Unavailable
@@ -27,7 +35,7 @@ from claim_check.messages.envelope_codec import encode
 from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.sending import send_all
-from claim_check.retry import Retry
+from claim_check.runtime import Retry
 from claim_check.settings import DEDUPLICATING_MODES
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS

@@ -7,19 +7,14 @@ from collections.abc import Callable, Mapping
 import pytest
 
 from claim_check.settings import OutboxSettings, ReconcilerSettings, RelaySettings
-from claim_check_ops.discovery.deployments import (
-    archive_bucket,
-    consumer_settings,
-    database_url,
-    deployed,
-    ingest_settings,
-    relay_settings,
-)
+from claim_check_ops.discovery.catalog import Catalog, Target
+from claim_check_ops.discovery.components import Consumer, Ledger, Outbox
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
 from claim_check_ops.discovery.producer_lookup import producer_settings
-from claim_check_ops.discovery.reconciler_lookup import reconciler_settings
-from claim_check_ops.shell import aws
+from claim_check_ops.operations.reconcile import find_scope
+from claim_check_ops.shell import aws, terminal
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
+from tests.support.fakes.stacks import FakeStacks
 
 Deploy = Callable[..., None]
 
@@ -51,7 +46,9 @@ def ingest(name: str, **more: str) -> dict[str, str]:
 @pytest.fixture
 def deploy(monkeypatch: pytest.MonkeyPatch) -> Deploy:
     def make(**functions: Mapping[str, str]) -> None:
-        monkeypatch.setattr(aws, "client", lambda service: FakeSts() if service == "sts" else FakeLambda(functions))
+        monkeypatch.setattr(
+            aws, "client", {"sts": FakeSts(), "lambda": FakeLambda(functions), "cloudformation": FakeStacks()}.get
+        )
 
     make()
     return make
@@ -62,20 +59,22 @@ def deploy(monkeypatch: pytest.MonkeyPatch) -> Deploy:
 
 def test_function_option_selects_the_pipeline_settings_of_that_function(deploy: Deploy) -> None:
     deploy(one=B, two=A, other={"X": "y"})
-    settings = producer_settings(Inventory(), {}, function="one")
+    settings = producer_settings(Catalog(Inventory(), {}), function="one")
     assert (settings.bucket, settings.queue_url, settings.before_send_seconds) == ("b", "https://sqs/0/b", 7200)
-    assert producer_settings(Inventory(), {}, function="two").before_send_seconds == 3600, "a consumer does not know it"
+    assert producer_settings(Catalog(Inventory(), {}), function="two").before_send_seconds == 3600, (
+        "a consumer does not know it"
+    )
     with pytest.raises(DeploymentNotFound, match="other is not part of any pipeline"):
-        producer_settings(Inventory(), {}, function="other")
+        producer_settings(Catalog(Inventory(), {}), function="other")
     with pytest.raises(DeploymentNotFound, match="Function absent"):
-        producer_settings(Inventory(), {}, function="absent")
+        producer_settings(Catalog(Inventory(), {}), function="absent")
 
 
 def test_single_pipeline_is_found_without_a_name(deploy: Deploy) -> None:
     deploy(other={}, producer=B)
-    alone = producer_settings(Inventory(), {})
+    alone = producer_settings(Catalog(Inventory(), {}))
     deploy(other={}, consumer={name: B[name] for name in A}, producer=B)
-    assert producer_settings(Inventory(), {}) == alone
+    assert producer_settings(Catalog(Inventory(), {})) == alone
 
 
 def test_pipeline_must_be_named_if_there_are_several(deploy: Deploy) -> None:
@@ -83,23 +82,23 @@ def test_pipeline_must_be_named_if_there_are_several(deploy: Deploy) -> None:
     with pytest.raises(
         DeploymentNotFound, match=r"more than one pipeline.*--pipeline.*https://sqs/0/a \(one\), https://sqs/0/b"
     ):
-        producer_settings(Inventory(), {})
-    assert producer_settings(Inventory(), {}, queue_url="https://sqs/0/b").bucket == "b"
+        producer_settings(Catalog(Inventory(), {}))
+    assert producer_settings(Catalog(Inventory(), {}), queue_url="https://sqs/0/b").bucket == "b"
     with pytest.raises(
         DeploymentNotFound, match=r"pipeline https://sqs/0/c in .* Fix: .*: https://sqs/0/a \(one\), https://sqs/0/b"
     ):
-        producer_settings(Inventory(), {}, queue_url="https://sqs/0/c")
+        producer_settings(Catalog(Inventory(), {}), queue_url="https://sqs/0/c")
     deploy(other={})
     with pytest.raises(DeploymentNotFound, match="No pipeline is deployed"):
-        producer_settings(Inventory(), {})
+        producer_settings(Catalog(Inventory(), {}))
 
 
 def test_producer_settings_can_be_built_from_just_a_queue_url_and_a_bucket(deploy: Deploy) -> None:
-    settings = producer_settings(Inventory(), {}, queue_url="https://sqs/0/q", bucket="q")
+    settings = producer_settings(Catalog(Inventory(), {}), queue_url="https://sqs/0/q", bucket="q")
     assert (settings.bucket, settings.queue_url) == ("q", "https://sqs/0/q")
-    assert producer_settings(Inventory(), A | {"CLAIM_CHECK_MAX_PAYLOAD_BYTES": "7"}).max_payload_bytes == 7
+    assert producer_settings(Catalog(Inventory(), A | {"CLAIM_CHECK_MAX_PAYLOAD_BYTES": "7"})).max_payload_bytes == 7
     deploy(two=B)
-    assert producer_settings(Inventory(), A, queue_url="https://sqs/0/b").bucket == "b", (
+    assert producer_settings(Catalog(Inventory(), A), queue_url="https://sqs/0/b").bucket == "b", (
         "another queue than the environment's"
     )
 
@@ -113,16 +112,16 @@ def test_lookup_finds_all_consumers_and_ignores_other_functions(deploy: Deploy) 
     deploy(one=one, producer=A, sampler=sampler, two=two)
 
     def found(environment: Mapping[str, str] | None = None, **named: str) -> list[tuple[str, str | None]]:
-        found = deployed(Inventory(), environment or {}, **named)
-        return [(one.variables["CLAIM_CHECK_CONSUMER"], one.name) for _, functions in found for one in functions]
+        found = Catalog(Inventory(), environment or {}).all(Target(**named))
+        return [(one.variables["CLAIM_CHECK_CONSUMER"], one.name) for component in found for one in component.functions]
 
     assert found() == [("documents", "one"), ("audit", "two")]
-    assert found(consumer="documents") == [("documents", "one")]
+    assert found(name="documents") == [("documents", "one")]
     assert found(function="two") == [("audit", "two")]
     assert found(one) == [("documents", None)]
-    assert found(one, consumer="audit") == [("audit", "two")]
+    assert found(one, name="audit") == [("audit", "two")]
     with pytest.raises(DeploymentNotFound, match=r"consumer invoices in .* Fix: .*: audit \(two\), documents \(one\)"):
-        found(consumer="invoices")
+        found(name="invoices")
     deploy(producer=A)
     with pytest.raises(DeploymentNotFound, match="Nothing is deployed"):
         found()
@@ -137,30 +136,32 @@ def test_deployment_lookup_finds_the_lambda_functions_of_every_kind_of_construct
     archive.pop("CLAIM_CHECK_QUEUE_URL")
     functions = {"two": ingester, "compare": ingest("inventory", CLAIM_CHECK_INGEST_EVERY_SECONDS="60")}
     deploy(one=consumer("documents"), archive=archive, relay=relay, sweep=relay, **functions)
-    found = [(kind.__name__, *(one.name for one in functions)) for kind, functions in deployed(Inventory(), {})]
+    found = [
+        (type(one).__name__, *(function.name for function in one.functions)) for one in Catalog(Inventory(), {}).all()
+    ]
     assert found == [
-        ("ConsumerSettings", "one"),
-        ("IngestSettings", "two"),
-        ("RelaySettings", "relay", "sweep"),
-        ("DeadLetterSettings", "archive"),
-        ("ReconciliationSettings", "compare"),
+        ("Consumer", "one"),
+        ("Ingest", "two"),
+        ("Outbox", "relay", "sweep"),
+        ("Archive", "archive"),
+        ("LedgerReconciler", "compare"),
     ]
 
 
 def test_consumer_must_be_named_if_there_are_several(deploy: Deploy) -> None:
     deploy(one=consumer("documents"), two=consumer("audit"))
-    assert consumer_settings(Inventory(), {}, consumer="audit").consumer == "audit"
+    assert Catalog(Inventory(), {}).one(Consumer, Target(name="audit")).settings.consumer == "audit"
     with pytest.raises(
         DeploymentNotFound, match=r"more than one consumer.*--consumer.*audit \(two\), documents \(one\)"
     ):
-        consumer_settings(Inventory(), {})
+        Catalog(Inventory(), {}).one(Consumer)
 
 
 def test_the_lambda_function_name_distinguishes_two_consumers_with_the_same_name(deploy: Deploy) -> None:
     deploy(test=consumer("documents", "test"), production=consumer("documents", "production"))
     with pytest.raises(DeploymentNotFound, match=r"documents \(production\), documents \(test\)"):
-        consumer_settings(Inventory(), {}, consumer="documents")
-    assert consumer_settings(Inventory(), {}, function="test").queue_url == "https://sqs/0/test"
+        Catalog(Inventory(), {}).one(Consumer, Target(name="documents"))
+    assert Catalog(Inventory(), {}).one(Consumer, Target(function="test")).settings.queue_url == "https://sqs/0/test"
 
 
 # --- Archives, ingests and outboxes ---------------------------------------------------------------------------------
@@ -170,27 +171,27 @@ def test_an_archive_is_found_by_its_dead_letter_queue(deploy: Deploy) -> None:
     mine = {"CLAIM_CHECK_DLQ_URL": "d", "CLAIM_CHECK_ARCHIVE_BUCKET": "mine"}
     other = {"CLAIM_CHECK_DLQ_URL": "e", "CLAIM_CHECK_ARCHIVE_BUCKET": "other"}
     deploy(other=other, mine=mine)
-    assert archive_bucket(Inventory(), {"CLAIM_CHECK_ARCHIVE_BUCKET": "configured"}, "d") == "configured"
-    assert archive_bucket(Inventory(), {"CLAIM_CHECK_CONSUMER": "c"}, "d") is None
-    assert archive_bucket(Inventory(), {}, "d") == "mine"
+    assert Catalog(Inventory(), {"CLAIM_CHECK_ARCHIVE_BUCKET": "configured"}).archive_bucket("d") == "configured"
+    assert Catalog(Inventory(), {"CLAIM_CHECK_CONSUMER": "c"}).archive_bucket("d") is None
+    assert Catalog(Inventory(), {}).archive_bucket("d") == "mine"
     deploy(other=other, consumer={"CLAIM_CHECK_DLQ_URL": "d"})
-    assert archive_bucket(Inventory(), {}, "d") is None
+    assert Catalog(Inventory(), {}).archive_bucket("d") is None
 
 
 def test_the_s3_ingest_is_chosen_by_option_then_by_environment_then_by_discovery(deploy: Deploy) -> None:
     most = {"CLAIM_CHECK_INGEST_EVERY_SECONDS": "900", "CLAIM_CHECK_INGEST_FILTERS": '[{"prefix":"in/"}]'}
     deploy(ingester=ingest("a"), reconciler=ingest("a", **most), other={"X": "y"})
-    settings = ingest_settings(Inventory(), {})
+    settings = Catalog(Inventory(), {}).one(Ledger).settings
     assert (settings.name, settings.every_seconds, settings.filters[0].prefix) == ("a", 900, "in/")
-    assert ingest_settings(Inventory(), ingest("b")).name == "b"
-    assert ingest_settings(Inventory(), ingest("b"), ingest="a").name == "a"
-    assert ingest_settings(Inventory(), {}, function="ingester").bucket == "bucket-a"
-    assert ingest_settings(Inventory(), {}, rate=7).rate == 7
+    assert Catalog(Inventory(), ingest("b")).one(Ledger).settings.name == "b"
+    assert Catalog(Inventory(), ingest("b")).one(Ledger, Target(name="a")).settings.name == "a"
+    assert Catalog(Inventory(), {}).one(Ledger, Target(function="ingester")).settings.bucket == "bucket-a"
+    assert Catalog(Inventory(), {}).one(Ledger).settings_with(rate=7).rate == 7
     with pytest.raises(DeploymentNotFound, match="is not part of any ingest"):
-        ingest_settings(Inventory(), {}, function="other")
+        Catalog(Inventory(), {}).one(Ledger, Target(function="other"))
     deploy(f=ingest("a"), g=ingest("b"))
     with pytest.raises(DeploymentNotFound, match=r"more than one ingest.*--ingest"):
-        ingest_settings(Inventory(), {})
+        Catalog(Inventory(), {}).one(Ledger)
 
 
 def test_an_outbox_is_found_by_its_relay(deploy: Deploy) -> None:
@@ -198,25 +199,31 @@ def test_an_outbox_is_found_by_its_relay(deploy: Deploy) -> None:
     staging = OutboxSettings.to_environment(name="orders", table="outbox", destinations={"d": destination})
     relay = {**staging, "CLAIM_CHECK_OUTBOX_TTL_SECONDS": "86400"}
     deploy(consumer=staging, relay=relay)
-    assert relay_settings(Inventory(), {}).name == "orders"
-    assert relay_settings(Inventory(), staging).ttl_seconds == 86_400, "a consumer's variables are not enough"
+    assert Catalog(Inventory(), {}).one(Outbox).settings.name == "orders"
+    assert Catalog(Inventory(), staging).one(Outbox).settings.ttl_seconds == 86_400, (
+        "a consumer's variables are not enough"
+    )
     with pytest.raises(DeploymentNotFound, match=r"outbox invoices in .* Fix: .*: orders"):
-        relay_settings(Inventory(), {}, outbox="invoices")
+        Catalog(Inventory(), {}).one(Outbox, Target(name="invoices"))
 
 
 def test_the_database_url_is_read_from_the_inbox_or_outbox_setting_of_a_deployment(deploy: Deploy) -> None:
     one, two = "postgresql://u@one/db", "postgresql://u:hidden@two/db"
     relay = {"CLAIM_CHECK_OUTBOX_TABLE": one}
     deploy(other=consumer("documents"), relay=relay, uploads={"CLAIM_CHECK_INBOX_TABLE": one})
-    assert database_url(Inventory(), {}) == database_url(Inventory(), {}, function="relay") == one
-    assert database_url(Inventory(), {"CLAIM_CHECK_INBOX_TABLE": two}) == two
+    assert (
+        Catalog(Inventory(), {}).database_url()
+        == Catalog(Inventory(), {}).database_url(Target(function="relay"))
+        == one
+    )
+    assert Catalog(Inventory(), {"CLAIM_CHECK_INBOX_TABLE": two}).database_url() == two
     with pytest.raises(DeploymentNotFound, match="Fix: name a database with --database"):
-        database_url(Inventory(), {}, function="other")
+        Catalog(Inventory(), {}).database_url(Target(function="other"))
     deploy(relay=relay, uploads={"CLAIM_CHECK_INBOX_TABLE": two})
     with pytest.raises(
         DeploymentNotFound, match=r"2 databases. Fix: add one of these: --function relay, --function uploads$"
     ):
-        database_url(Inventory(), {})
+        Catalog(Inventory(), {}).database_url()
 
 
 def test_lookup_without_a_region_says_to_set_aws_region(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -225,7 +232,7 @@ def test_lookup_without_a_region_says_to_set_aws_region(monkeypatch: pytest.Monk
     for name in ("AWS_REGION", "AWS_DEFAULT_REGION"):
         monkeypatch.delenv(name, raising=False)
     with pytest.raises(DeploymentNotFound, match=r"cannot be listed.*Fix: set AWS_REGION"):
-        archive_bucket(Inventory(), {}, "d")
+        Catalog(Inventory(), {}).archive_bucket("d")
 
 
 def sweep(destination: str, table: str = "postgresql://u@h/db") -> dict[str, str]:
@@ -236,37 +243,36 @@ def sweep(destination: str, table: str = "postgresql://u@h/db") -> dict[str, str
 
 def test_outboxes_that_share_a_database_and_a_name_are_separate(deploy: Deploy) -> None:
     deploy(billing=sweep("invoices"), shop=sweep("orders"))
-    assert [functions[0].name for _, functions in deployed(Inventory(), {})] == ["billing", "shop"]
+    assert [one.function.name for one in Catalog(Inventory(), {}).all()] == ["billing", "shop"]
 
 
 def test_outboxes_that_share_a_name_and_a_database_are_separate(deploy: Deploy) -> None:
     deploy(shop=sweep("orders"), billing=sweep("invoices"))
     with pytest.raises(DeploymentNotFound, match=r"more than one outbox.*Outbox \(billing\), Outbox \(shop\)$"):
-        relay_settings(Inventory(), {})
-    assert list(relay_settings(Inventory(), {}, function="billing").destinations) == ["invoices"]
+        Catalog(Inventory(), {}).one(Outbox)
+    assert list(Catalog(Inventory(), {}).one(Outbox, Target(function="billing")).settings.destinations) == ["invoices"]
 
 
 def test_reconcile_covers_the_destinations_of_every_function_of_an_outbox(deploy: Deploy) -> None:
     deploy(documents=consumer("documents"), one=sweep("orders", "table"), two=sweep("invoices", "table"))
     inventory = Inventory()
-    inventory.workers = lambda *_: []
-    assert set(reconciler_settings(inventory, {}).outboxes) == {"orders", "invoices"}
+    assert set(find_scope(Catalog(inventory, {}), on_skipped=pytest.fail).settings.outboxes) == {"orders", "invoices"}
 
 
 def test_an_unread_archive_is_reported_if_the_shell_configures_another_consumer(deploy: Deploy, capsys) -> None:
     dlq = {"CLAIM_CHECK_DLQ_URL": "d"}
     deploy(audit=consumer("audit", "audit") | dlq, monitor=dlq | {"CLAIM_CHECK_ARCHIVE_BUCKET": "archive"})
-    inventory, shell = Inventory(), consumer("documents")
-    assert consumer_settings(inventory, shell, consumer="audit").dlq_url == "d"
-    assert archive_bucket(inventory, shell, "d") is None
+    inventory, shell = Inventory(terminal.warn), consumer("documents")
+    assert Catalog(inventory, shell).one(Consumer, Target(name="audit")).settings.dlq_url == "d"
+    assert Catalog(inventory, shell).archive_bucket("d") is None
     assert "unset CLAIM_CHECK_CONSUMER" in capsys.readouterr().err
     del shell["CLAIM_CHECK_CONSUMER"]
-    assert archive_bucket(inventory, shell, "d") == "archive"
+    assert Catalog(inventory, shell).archive_bucket("d") == "archive"
 
 
 def test_a_named_consumer_with_several_functions_is_one_component(deploy: Deploy) -> None:
     deploy(blue=consumer("documents"), green=consumer("documents"))
-    assert deployed(Inventory(), {}, consumer="documents") == deployed(Inventory(), {})
+    assert Catalog(Inventory(), {}).all(Target(name="documents")) == Catalog(Inventory(), {}).all()
 
 
 def test_reconcilers_that_share_a_name_and_a_bucket_are_separate(deploy: Deploy) -> None:
@@ -275,6 +281,14 @@ def test_reconcilers_that_share_a_name_and_a_bucket_are_separate(deploy: Deploy)
 
     deploy(shop=reconciler("Shop"), billing=reconciler("Billing"))
     with pytest.raises(DeploymentNotFound, match=r"--reconciler or --function: Billing/R, Shop/R$"):
-        reconciler_settings(Inventory(), {})
-    assert list(reconciler_settings(Inventory(), {}, reconciler="Billing/R").inboxes) == ["Billing"]
-    assert [functions[0].name for _, functions in deployed(Inventory(), {})] == ["billing", "shop"]
+        find_scope(Catalog(Inventory(), {}), on_skipped=pytest.fail)
+    assert list(
+        find_scope(Catalog(Inventory(), {}), on_skipped=pytest.fail, reconciler="Billing/R").settings.inboxes
+    ) == ["Billing"]
+    assert [one.function.name for one in Catalog(Inventory(), {}).all()] == ["billing", "shop"]
+
+
+def test_two_archives_of_one_dead_letter_queue_are_an_error(deploy: Deploy) -> None:
+    deploy(**{name: {"CLAIM_CHECK_DLQ_URL": "d", "CLAIM_CHECK_ARCHIVE_BUCKET": name} for name in ("new", "old")})
+    with pytest.raises(DeploymentNotFound, match=r"more than one archive.*--archive-bucket: new, old$"):
+        Catalog(Inventory(), {}).archive_bucket("d")

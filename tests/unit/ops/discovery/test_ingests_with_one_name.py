@@ -2,7 +2,8 @@
 
 import pytest
 
-from claim_check_ops.discovery.deployments import deployed, ingest_settings
+from claim_check_ops.discovery.catalog import Catalog, Target
+from claim_check_ops.discovery.components import Ledger
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
 from claim_check_ops.shell import aws
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
@@ -28,10 +29,10 @@ def two_ingests(monkeypatch):
 @pytest.mark.parametrize("name", [None, "Files"])
 def test_a_command_asks_which_ingest_is_meant_instead_of_taking_the_first(name):
     with pytest.raises(DeploymentNotFound, match=r"more than one ingest.*Sales/Files, Stock/Files"):
-        ingest_settings(Inventory(), {}, ingest=name)
-    assert ingest_settings(Inventory(), {}, ingest="Stock/Files").ledger_table == "ledger-Stock"
+        Catalog(Inventory(), {}).one(Ledger, Target(name=name))
+    assert Catalog(Inventory(), {}).one(Ledger, Target(name="Stock/Files")).settings.ledger_table == "ledger-Stock"
 
 
 def test_status_covers_both_reconcilers():
-    names = [[function.name for function in functions] for _, functions in deployed(Inventory(), {})]
+    names = [[function.name for function in one.functions] for one in Catalog(Inventory(), {}).all()]
     assert names == [["Sales"], ["Stock"]]

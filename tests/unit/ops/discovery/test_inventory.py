@@ -50,15 +50,15 @@ def reads(command, monkeypatch):
 
 
 def test_reconcile_calls_each_aws_list_api_only_once_when_no_reconciler_is_deployed(command, reads, monkeypatch):
-    select, selected = reconcile.reconciler_settings, []
+    select, selected = reconcile.find_scope, []
 
     def select_and_stop(*arguments, **options):
         selected.append(select(*arguments, **options))
         raise SystemExit(0)
 
-    monkeypatch.setattr(reconcile, "reconciler_settings", select_and_stop)
+    monkeypatch.setattr(reconcile, "find_scope", select_and_stop)
     command.run("reconcile")
-    assert [list(settings.inboxes) for settings in selected] == [["documents"]]
+    assert [list(scope.settings.inboxes) for scope in selected] == [["documents"]]
     assert reads == ONCE
 
 

@@ -7,10 +7,11 @@ import pytest
 
 from claim_check.errors import InvalidSetting
 from claim_check.settings import ConsumerSettings, ProducerSettings, RelaySettings
-from claim_check_ops.discovery.deployments import consumer_settings, database_url, selector
+from claim_check_ops.discovery.catalog import Catalog, Target
+from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound, Inventory
 from claim_check_ops.discovery.producer_lookup import producer_settings
-from claim_check_ops.discovery.reconciler_lookup import reconciler_settings
+from claim_check_ops.operations.reconcile import find_scope
 from claim_check_ops.shell import aws
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
 from tests.support.fakes.stacks import FakeStacks
@@ -40,7 +41,7 @@ def clients(monkeypatch):
 def test_unknown_or_ambiguous_name_lists_the_valid_names():
     for name in (None, "Pipeline", "Shpo/Pipeline"):
         with pytest.raises(DeploymentNotFound, match=r"--consumer.*: Shop/Invoices-Pipeline, Shop/Pipeline$"):
-            consumer_settings(Inventory(), {}, consumer=name)
+            Catalog(Inventory(), {}).one(Consumer, Target(name=name))
 
 
 def test_selecting_a_pipeline_returns_its_producer_settings(clients):
@@ -49,29 +50,34 @@ def test_selecting_a_pipeline_returns_its_producer_settings(clients):
         service="Shop/Pipeline-producer", bucket="bucket", queue_url=own["CLAIM_CHECK_QUEUE_URL"], before_send_seconds=7
     )
     for name in ("Shop/Pipeline", "Shop/Pipeline-producer"):
-        assert producer_settings(Inventory(), {}, pipeline=name).before_send_seconds == 7
+        assert producer_settings(Catalog(Inventory(), {}), pipeline=name).before_send_seconds == 7
     with pytest.raises(DeploymentNotFound, match=r"--pipeline.*: Shop/Invoices-Pipeline, Shop/Pipeline$"):
-        producer_settings(Inventory(), {})
+        producer_settings(Catalog(Inventory(), {}))
     with pytest.raises(InvalidSetting, match="--pipeline and --queue-url cannot be used together"):
-        producer_settings(Inventory(), {}, pipeline="Shop/Pipeline", queue_url="https://sqs/0/q")
+        producer_settings(Catalog(Inventory(), {}), pipeline="Shop/Pipeline", queue_url="https://sqs/0/q")
 
 
 @pytest.mark.usefixtures("clients")
 def test_a_worker_is_selected_by_the_name_in_its_environment():
     environment = consumer("Shop/scans")
-    option, name = shlex.split(selector(ConsumerSettings, DeployedFunction(None, environment)))
-    assert (option, consumer_settings(Inventory(), environment, consumer=name).service) == ("--consumer", "Shop/scans")
+    option, name = shlex.split(Consumer([DeployedFunction(None, environment)]).selector)
+    assert (option, Catalog(Inventory(), environment).one(Consumer, Target(name=name)).settings.service) == (
+        "--consumer",
+        "Shop/scans",
+    )
 
 
 def test_a_database_is_selected_by_its_consumer_or_outbox(clients):
     clients.functions["first"] = consumer("Shop/Pipeline", "postgresql://u@a/db")
     clients.functions["relay"] = RelaySettings.to_environment(service="Shop/outbox", table="postgresql://u@b/db")
-    assert database_url(Inventory(), {}, component="Shop/Pipeline") == "postgresql://u@a/db"
-    assert database_url(Inventory(), {}, component="Shop/outbox") == "postgresql://u@b/db"
+    assert Catalog(Inventory(), {}).database_url(Target(name="Shop/Pipeline")) == "postgresql://u@a/db"
+    assert Catalog(Inventory(), {}).database_url(Target(name="Shop/outbox")) == "postgresql://u@b/db"
     with pytest.raises(DeploymentNotFound, match=r"--component Shop/Pipeline, --component Shop/outbox$"):
-        database_url(Inventory(), {})
+        Catalog(Inventory(), {}).database_url()
 
 
 def test_the_reconciler_covers_all_consumers_of_a_bucket_when_only_one_consumer_is_named(clients):
     clients.functions["second"]["CLAIM_CHECK_CONSUMER"] = "invoices"
-    assert set(reconciler_settings(Inventory(), {}, bucket="Shop/Pipeline").inboxes) == {"Pipeline", "invoices"}
+    assert set(
+        find_scope(Catalog(Inventory(), {}), on_skipped=pytest.fail, bucket="Shop/Pipeline").settings.inboxes
+    ) == {"Pipeline", "invoices"}

@@ -8,9 +8,10 @@ from botocore.exceptions import ClientError
 
 from claim_check.settings import SUBSCRIPTIONS_OUTPUT, WORKER_OUTPUT, ConsumerSettings, ProducerSettings
 from claim_check.spec.state_settings import StateSettings
+from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
 from claim_check_ops.discovery.producer_lookup import producer_settings
-from claim_check_ops.shell import aws
+from claim_check_ops.shell import aws, terminal
 from tests.support.fakes.aws_clients import FakeLambda
 from tests.support.fakes.stacks import FakeStacks
 
@@ -49,7 +50,7 @@ def outputs(*documents):
 
 
 def looked_up(environment=None, **options):
-    found = producer_settings(Inventory(), environment or {}, **options)
+    found = producer_settings(Catalog(Inventory(terminal.warn), environment or {}), **options)
     return found.inline, found.inline_limit_bytes, found.fair_queues, found.before_send_seconds, found.wire_format
 
 
@@ -168,5 +169,5 @@ def test_the_only_pipeline_is_not_a_default_if_it_subscribes_to_a_topic(stacks):
     stacks.outputs["Shop"][SUBSCRIPTIONS_OUTPUT] = json.dumps([subscription])
     with pytest.raises(DeploymentNotFound, match=r"pass --topic Orders\. .* pass --pipeline Shop/orders$"):
         looked_up()
-    assert producer_settings(Inventory(), {}, topic="Orders").queue_url == topic
+    assert producer_settings(Catalog(Inventory(terminal.warn), {}), topic="Orders").queue_url == topic
     assert looked_up(pipeline="Shop/orders") == looked_up(function="consumer") == looked_up(PRODUCER) == FOLLOWED

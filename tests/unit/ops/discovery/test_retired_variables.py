@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from claim_check.settings import ConsumerSettings, DeadLetterSettings
-from claim_check_ops.cli.erase import _prepare
-from claim_check_ops.discovery.deployments import archive_bucket, consumers_of
+from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
-from claim_check_ops.discovery.reconciler_lookup import reconciler_settings
+from claim_check_ops.operations.erase.erasure import prepare
 from claim_check_ops.operations.erase.report import ErasureReport
 from claim_check_ops.operations.inbox.restore.outbox_routes import routes_to
+from claim_check_ops.operations.reconcile import find_scope
 from tests.support.pages import ROOT
 from tests.support.status_world import VARIABLES, Command
 
@@ -72,8 +72,8 @@ def test_a_command_that_names_another_stack_works(command, name, selection):
 
 
 LOOKUPS = {
-    "erase": lambda: _prepare(ErasureReport(tenant_id="t", dry_run=True), [], "Shop"),
-    "reconcile": lambda: reconciler_settings(Inventory(), {}, bucket="Shop/documents"),
+    "erase": lambda: prepare(ErasureReport(tenant_id="t", dry_run=True), [], "Shop"),
+    "reconcile": lambda: find_scope(Catalog(Inventory(), {}), on_skipped=pytest.fail, bucket="Shop/documents").settings,
     "inbox rerun --from": lambda: routes_to(ConsumerSettings.from_environment(SHOP)),
 }
 
@@ -92,18 +92,20 @@ def test_an_old_outbox_matters_to_another_stack_only_if_it_uses_its_bucket(comma
 
 
 def test_an_old_consumer_matters_only_to_its_own_queue():
-    assert [one.service for one in consumers_of(Inventory(), SHOP["CLAIM_CHECK_QUEUE_URL"], {})] == ["Shop/documents"]
+    assert [one.service for one in Catalog(Inventory(), {}).consumers_of(SHOP["CLAIM_CHECK_QUEUE_URL"])] == [
+        "Shop/documents"
+    ]
     old = next(variables for variables in OLD.values() if "CLAIM_CHECK_HANDLER" in variables)
     with pytest.raises(DeploymentNotFound, match=REFUSAL):
-        consumers_of(Inventory(), old["CLAIM_CHECK_QUEUE_URL"], {})
+        Catalog(Inventory(), {}).consumers_of(old["CLAIM_CHECK_QUEUE_URL"])
 
 
 def test_an_old_monitor_matters_only_to_the_queue_that_it_archives(command):
     monitor = DeadLetterSettings.to_environment(dlq_url="https://sqs/0/dead", archive_bucket="archive")
     command.services.functions.functions["monitor"] = monitor | {"CLAIM_CHECK_COMPATIBILITY": "0.1"}
-    assert archive_bucket(Inventory(), {}, "https://sqs/0/other") is None
+    assert Catalog(Inventory(), {}).archive_bucket("https://sqs/0/other") is None
     with pytest.raises(DeploymentNotFound, match=REFUSAL):
-        archive_bucket(Inventory(), {}, "https://sqs/0/dead")
+        Catalog(Inventory(), {}).archive_bucket("https://sqs/0/dead")
 
 
 @pytest.mark.parametrize("variable", ["CLAIM_CHECK_COMPATIBILITY", "CLAIM_CHECK_OUTBOX"])

@@ -10,8 +10,9 @@ from botocore.stub import Stubber
 
 from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check_ops.discovery import start_check
-from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound
+from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound, new_inventory
 from claim_check_ops.discovery.start_check import CannotStart, StartCheck
+from claim_check_ops.shell import terminal
 
 DENIED = ("AccessDeniedException", 403)
 STARTED = {"batchItemFailures": []}
@@ -32,6 +33,12 @@ OF_IMPORT = error("KeyError", ("entry.py", "<module>"), request_id="")
 OF_BATCH = error(
     "Unavailable", ("claim_check/handlers.py", "handler"), ("claim_check/consume/batch.py", "handle_lambda")
 )
+
+
+@pytest.fixture(autouse=True)
+def printed_warnings():
+    with new_inventory(terminal.warn):
+        yield
 
 
 @pytest.fixture

@@ -37,7 +37,7 @@ def interrupted(monkeypatch, tmp_path):
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(BaseClient, "_make_api_call", interrupt)
-    monkeypatch.setattr("claim_check_ops.cli.init.write_wheel", interrupt)
+    monkeypatch.setattr("claim_check_ops.cli.init.create_project", interrupt)
     with scripted_aws(monkeypatch):
         yield run
 

@@ -21,7 +21,7 @@ from typer.testing import CliRunner
 
 from claim_check_ops.cli import app
 from claim_check_ops.cli.init import PROJECT
-from claim_check_ops.operations import init as init_wheel
+from claim_check_ops.operations import init as operation
 from tests.support.projects import SHARED_BUILDS
 
 ROOT = Path(__file__).parents[5]
@@ -136,7 +136,7 @@ def test_cdk_watch_observes_sources_and_ignores_build_output(project):
 
 def test_docs_example_has_the_same_handler_as_a_new_project():
     def contents(folder):
-        return {path.name: path.read_bytes() for path in init_wheel.source_files(folder / "invoices")}
+        return {path.name: path.read_bytes() for path in operation.source_files(folder / "invoices")}
 
     assert contents(ROOT / "docs" / "examples" / "first_pipeline") == contents(PROJECT)
 
@@ -145,11 +145,11 @@ def test_source_files_skips_caches_and_hidden_files(tmp_path):
     for name in (".env", ".venv/a.py", "__pycache__/a.pyc", "cdk.out/a.json", ".github/test.yml", "a.py"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
-    assert list(init_wheel.source_files(tmp_path)) == [tmp_path / ".github" / "test.yml", tmp_path / "a.py"]
+    assert list(operation.source_files(tmp_path)) == [tmp_path / ".github" / "test.yml", tmp_path / "a.py"]
 
 
 def test_init_creates_nothing_if_the_package_is_not_installed(tmp_path, monkeypatch):
-    monkeypatch.setattr(init_wheel, "distributions", lambda **_: [])
+    monkeypatch.setattr(operation, "distributions", lambda **_: [])
     refused = init(tmp_path / "new")
     assert refused.exit_code == 1
     assert re.search(r"not installed. Fix: .* in a clone", refused.stderr)

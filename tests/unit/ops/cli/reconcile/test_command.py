@@ -18,11 +18,11 @@ from claim_check.reconciliation import PayloadReconciliation
 from claim_check.settings import ReconcilerSettings, RelaySettings
 from claim_check.spec.object_keys import key_hash
 from claim_check_ops.cli import app
-from claim_check_ops.cli import reconcile as command_module
-from claim_check_ops.cli.reconcile import CheckpointFile
+from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
-from claim_check_ops.discovery.reconciler_lookup import reconciler_settings
-from claim_check_ops.shell import aws
+from claim_check_ops.operations import reconcile as operation
+from claim_check_ops.operations.reconcile import CheckpointFile, find_scope
+from claim_check_ops.shell import aws, terminal
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.reconciliation_world import BUCKET, DAY, ReconciliationFakes, key_of
@@ -42,7 +42,7 @@ class Command:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.world = ReconciliationFakes()
         self.settings: list[ReconcilerSettings] = []
-        monkeypatch.setattr(command_module, "payload_reconciliation", self._make)
+        monkeypatch.setattr(operation, "payload_reconciliation", self._make)
 
     def _make(self, settings: ReconcilerSettings, **options: Any) -> PayloadReconciliation:
         self.settings.append(settings)
@@ -185,7 +185,7 @@ def find(*functions: Mapping[str, str], **options: Any) -> ReconcilerSettings:
     deployed = FakeLambda({str(place): one for place, one in enumerate(functions)})
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(aws, "client", lambda service: FakeSts() if service == "sts" else deployed)
-        return reconciler_settings(Inventory(), {}, **options)
+        return find_scope(Catalog(Inventory(), {}), on_skipped=terminal.warn, **options).settings
 
 
 def test_the_deployed_reconciler_is_found_or_selected_by_bucket_or_function() -> None:
@@ -193,7 +193,7 @@ def test_the_deployed_reconciler_is_found_or_selected_by_bucket_or_function() ->
     assert find(consumer("a"), DEPLOYED).name == "nightly"
     assert find(DEPLOYED, other, bucket="elsewhere").name == "other"
     assert find(DEPLOYED, other, function="1").name == "other"
-    assert reconciler_settings(Inventory(), DEPLOYED).name == "nightly"
+    assert find_scope(Catalog(Inventory(), DEPLOYED), on_skipped=pytest.fail).settings.name == "nightly"
 
 
 def test_reconcile_takes_inbox_tables_from_the_consumers_if_no_reconciler_is_deployed() -> None:
@@ -262,7 +262,7 @@ def without_reconciler(command: Command, monkeypatch: pytest.MonkeyPatch) -> Com
     """The command, in an account that has only a consumer and an outbox."""
     deploy(monkeypatch, relay("Outbox", documents=BUCKET))
     monkeypatch.setattr(Inventory, "workers", lambda *_: [])
-    monkeypatch.setattr(command_module, "outbox_table", lambda _: command.world.outbox, raising=False)
+    monkeypatch.setattr(operation, "outbox_table", lambda _: command.world.outbox)
     return command
 
 

@@ -134,7 +134,7 @@ def test_a_closed_pipe_lists_exactly_the_unsent_files(
         echo(line, err=err)
 
     monkeypatch.setattr(terminal, "echo", echo_into_head)
-    monkeypatch.setattr("claim_check_ops.cli.send.BATCHED_BYTES", batched_bytes)
+    monkeypatch.setattr("claim_check_ops.operations.send.BATCHED_BYTES", batched_bytes)
     monkeypatch.chdir(tmp_path)
     for name in "abcd":
         Path(name).write_bytes(b"content")
@@ -223,7 +223,7 @@ def test_an_s3_address_is_rejected_with_a_pointer_to_load_from(command, note):
 def test_retrying_as_advised_queues_each_file_once_and_in_order(
     command, monkeypatch, tmp_path, *, batched_bytes, call, when
 ):
-    monkeypatch.setattr("claim_check_ops.cli.send.BATCHED_BYTES", batched_bytes)
+    monkeypatch.setattr("claim_check_ops.operations.send.BATCHED_BYTES", batched_bytes)
     monkeypatch.chdir(tmp_path)
     names = ["a", "bb", "ccc"]
     for name in names:

@@ -13,7 +13,7 @@ from claim_check.errors import EventTooLarge, InvalidEvent, Overtaken, PublishEr
 from claim_check.messages.payload_kinds import Claim
 from claim_check.publish.sender import Published, Unpublished
 from claim_check.spec.limits import MIB
-from claim_check_ops.cli.send import BATCHED_BYTES, File, checked_files, send_files
+from claim_check_ops.operations.send import BATCHED_BYTES, File, checked_files, send_files
 from tests.support.payload_sources import Sources
 from tests.support.send_world import BUCKET, FIFO, STANDARD, SenderOnFakes
 

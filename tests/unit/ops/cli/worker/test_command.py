@@ -18,6 +18,8 @@ from typer.testing import CliRunner
 
 from claim_check.errors import InvalidSetting, ReceiveRefused
 from claim_check_ops.cli import app
+from claim_check_ops.discovery.catalog import Catalog
+from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.shell import process
 
@@ -154,9 +156,7 @@ def test_the_handler_gets_the_variables_of_the_consumers_function_that_the_shell
     for_lambda = dict.fromkeys(["AWS_LAMBDA_EXEC_WRAPPER", "PYTHONHOME", "LD_PRELOAD", "TMPDIR"], "lambda")
     for_lambda["PGSSLROOTCERT"] = "/var/task/uploads/bundle.pem"
     variables = ENVIRONMENT | for_handler | for_lambda | {"COLOR": "deployed", "CLAIM_CHECK_CONSUMER": "deployed"}
-    monkeypatch.setattr(
-        "claim_check_ops.cli.worker.consumer_function", lambda *_: DeployedFunction(function, variables)
-    )
+    monkeypatch.setattr(Catalog, "one", lambda *_: Consumer([DeployedFunction(function, variables)]))
     seen = {}
     with patch.dict(os.environ, {"COLOR": "shell"}):
         for name in for_lambda:
@@ -170,7 +170,7 @@ def test_the_handler_gets_the_variables_of_the_consumers_function_that_the_shell
 def inherit(monkeypatch, variables, observe):
     """Run a worker for a function with these variables. Return the result, and what the handler's import observes."""
     function = DeployedFunction("scans-function", ENVIRONMENT | variables)
-    monkeypatch.setattr("claim_check_ops.cli.worker.consumer_function", lambda *_: function)
+    monkeypatch.setattr(Catalog, "one", lambda *_: Consumer([function]))
     seen = []
     monkeypatch.setattr("claim_check.aws.wiring.worker", lambda *_, **__: seen.append(observe()) or Fake(id))
     with patch.dict(os.environ, {"COLOR": "shell", "AWS_DEFAULT_REGION": "us-east-1"}, clear=True):

@@ -12,7 +12,8 @@ from claim_check.errors import ReadRefused
 from claim_check.messages.delivery import SendResult
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.cli import app
-from claim_check_ops.cli import catch_up as command
+from claim_check_ops.discovery.catalog import Catalog
+from claim_check_ops.operations.catch_up import findings
 from claim_check_ops.operations.events.republishing import IF_FILES_ARE_SHARED
 from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, locations, notification
 from tests.support.fakes.inbox_reader import FakeInboxReader
@@ -29,15 +30,15 @@ def world():
 def catch_up(world, monkeypatch):
     def run(*options, exit_code=0, load_from=LOCATIONS, **fields):
         of_consumer = settings(load_from=load_from, **fields)
-        monkeypatch.setattr(command, "consumer_settings", lambda *_, **__: of_consumer)
+        monkeypatch.setattr(Catalog, "one", lambda *_: SimpleNamespace(settings=of_consumer))
         result = CliRunner().invoke(app, ["catch-up", *options], catch_exceptions=False)
         assert result.exit_code == exit_code, result.output
         return json.loads(result.stdout) if "--json" in options else " ".join(result.output.split())
 
-    monkeypatch.setattr(command, "shared", lambda: SimpleNamespace(s3=world.objects, sqs=None))
-    monkeypatch.setattr(command, "SqsQueue", lambda _: world.queue)
-    monkeypatch.setattr(command, "Runtime", world.clock.runtime)
-    monkeypatch.setattr(command.wiring, "inbox_table", lambda _: SimpleNamespace(rows=rows))
+    monkeypatch.setattr(findings, "shared", lambda: SimpleNamespace(s3=world.objects, sqs=None))
+    monkeypatch.setattr(findings, "SqsQueue", lambda _: world.queue)
+    monkeypatch.setattr(findings, "Runtime", world.clock.runtime)
+    monkeypatch.setattr(findings.wiring, "inbox_table", lambda _: SimpleNamespace(rows=rows))
 
     def rows(keys):
         return {key: world.table.rows[key] for key in keys if key in world.table.rows}
@@ -249,7 +250,7 @@ def test_catch_up_fails_on_a_missed_version_unless_it_was_overwritten_before_the
             raise ReadRefused("denied")
         return SimpleNamespace(created_at=overwritten_at + created_after)
 
-    monkeypatch.setattr(command, "get_queue", get_queue)
+    monkeypatch.setattr(findings, "get_queue", get_queue)
     world.clock.advance(10)
     world.receive(notification(tuesday))
     assert catch_up("--json", exit_code=exit_code)["overwritten"] == 1
@@ -282,7 +283,7 @@ def test_the_command_reports_a_partly_loaded_file_after_an_operator_skips_it(wor
 
 
 def test_catch_up_removes_the_expiry_from_old_inbox_rows_only_with_the_go_flag(world, catch_up, monkeypatch):
-    monkeypatch.setattr(command.wiring, "inbox_table", lambda _: FakeInboxReader(world.table.rows))
+    monkeypatch.setattr(findings.wiring, "inbox_table", lambda _: FakeInboxReader(world.table.rows))
     world.receive(notification(world.drop("acme/loaded")))
     options = [(), ("--go",), ()]
     assert [catch_up("--json", *go, load_from=locations("name"))["expiring"] for go in options] == [1, 1, 0]

@@ -15,7 +15,7 @@ from claim_check import Event, PermanentError
 from claim_check.aws import wiring
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
-from claim_check.inbox.rows import is_deleted, is_erased
+from claim_check.inbox import Status
 from claim_check.messages.delivery import from_api, queue_name
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, OutboxSettings, ProducerSettings, WebhookSettings
@@ -60,13 +60,12 @@ class Account(SharedPipelines):
             AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("pk", "sk")],
         )
         self.endpoints = DynamoDbEndpoints(aws.dynamodb, self.bucket)
-        through_boto3 = ConsumerSettings.to_environment(direct_calls=False)
         webhooks = WebhookSettings.to_environment(table=self.bucket, secret="unused")
-        self._create_function("orders", self.variables("orders") | webhooks | through_boto3)
+        self._create_function("orders", self.variables("orders") | webhooks)
         archive = {"dlq_url": self.dlq, "archive_bucket": self.archive_bucket, "archive_after_seconds": 1}
         self._create_function("monitor", DeadLetterSettings.to_environment(consumer="orders", **archive))
         unrelated = SharedPipelines(aws, None).variables("orders-eu")
-        self._create_function("unrelated", unrelated | through_boto3)
+        self._create_function("unrelated", unrelated)
 
     def _create_function(self, name, variables):
         code = io.BytesIO()
@@ -108,8 +107,8 @@ class Account(SharedPipelines):
         has_data = {
             "queue": get_queue(self.aws.sqs, self.dlq).total,
             "archive": self.archive.count(queue_name(self.dlq)),
-            "dead-lettered row": row.message or not (is_deleted(row) or is_erased(row)),
-            "inbox": not is_erased(row),
+            "dead-lettered row": row.message or row.status not in {Status.DELETED, Status.ERASED},
+            "inbox": row.status is not Status.ERASED,
             "outbox": wiring.outbox_table(self.outboxes["orders"], self.clients).rows([key]),
             "payload": self.tenant in str(self.aws.s3.list_object_versions(Bucket=self.bucket)),
             "upload": self.tenant in str(self.aws.s3.list_multipart_uploads(Bucket=self.bucket)),

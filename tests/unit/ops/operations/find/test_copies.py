@@ -39,7 +39,7 @@ def search_of_inbox(world, on_progress=lambda _: None, ids=()):
         on_progress=on_progress,
         receive=DeadLetterQueue.sample,
     )
-    search = ConsumerSearch(reading=reading, settings=world.dlq().settings, option="")
+    search = ConsumerSearch(reading, world.dlq().settings, "")
     for row in world.table.rows.values():
         search.add_row(row)
     return search

@@ -19,6 +19,7 @@ from claim_check.spec.tables import InboxState, OutboxState
 from claim_check.testing.clock import START
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check.webhooks.table import DynamoDbEndpoints
+from claim_check_ops.discovery.components import Consumer, Ingest, Outbox, Webhooks
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.status.checks import active_alarms
@@ -64,7 +65,7 @@ def seen(
     services.functions.mappings = list(polling)
     functions = [DeployedFunction(function, VARIABLES | (variables or {}))]
     with patch.object(wiring, "inbox_table", lambda _: reader(*rows)):
-        (found,) = read_component(ConsumerSettings, functions, services.region(**how))
+        (found,) = read_component(Consumer(functions), services.region(**how))
     return found
 
 
@@ -226,7 +227,7 @@ def test_status_reports_the_dead_lettered_messages_of_an_s3_ingest() -> None:
         apply_delete="a:c",
     )
     region = Services(FakeSqs({DLQ: VISIBLE})).region()
-    (found,) = read_component(IngestSettings, [DeployedFunction("function", variables)], region)
+    (found,) = read_component(Ingest([DeployedFunction("function", variables)]), region)
     assert (str(found), problems(found)) == ("! ingest     inventory", ["dead-lettered messages: 1"])
     assert found.findings[0].command == "claim-check dlq list --function function"
 
@@ -242,7 +243,7 @@ def test_failed_and_late_outbox_rows_are_problems(monkeypatch: pytest.MonkeyPatc
         services = Services()
         services.functions.mappings = list(polling)
         functions = [DeployedFunction("sweep", variables), DeployedFunction("function", variables)]
-        return read_component(RelaySettings, functions, services.region())[0]
+        return read_component(Outbox(functions), services.region())[0]
 
     def stage(key: str, state: OutboxState, age: float) -> None:
         store.items[key] = OutboxRow(
@@ -297,7 +298,7 @@ def test_status_reports_a_problem_when_a_webhook_endpoint_keeps_failing(monkeypa
     monkeypatch.setattr(DynamoDbEndpoints, "every", lambda _: known)
     monkeypatch.setattr(aws, "client", lambda _: None)
     functions = [DeployedFunction("function", WebhookSettings.to_environment(table="t", secret="arn"))]
-    found = read_component(WebhookSettings, functions, Services().region())
+    found = read_component(Webhooks(functions), Services().region())
     assert [(one.name, problems(one)) for one in found] == [
         ("t-1/down", ["5 deliveries in a row failed, the last one with 503"]),
         ("t-1/up", []),
@@ -445,7 +446,7 @@ def test_stopped_worker_finding_suggests_reading_logs_or_starting_a_worker(monke
     metrics = FakeCloudWatch({("documents", "ApproximateNumberOfMessagesVisible"): [1] * 6})
     variables = VARIABLES | {"CLAIM_CHECK_SERVICE": "Shop/scans"}
     deployment = DeployedFunction(None, variables, log_group=log_group, worker="Shop/scans")
-    (found,) = read_component(ConsumerSettings, [deployment], Services(FakeSqs({QUEUE: VISIBLE}), metrics).region())
+    (found,) = read_component(Consumer([deployment]), Services(FakeSqs({QUEUE: VISIBLE}), metrics).region())
     assert [finding.command for finding in found.findings] == [command]
 
 

@@ -15,11 +15,14 @@ from claim_check.messages.delivery import Delivery
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
 from claim_check_ops.cli import verify as command
+from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.verify import plan
 from claim_check_ops.operations.verify.checks import Check, Steps, run
 from claim_check_ops.operations.verify.consumers import ConsumerTest
 from claim_check_ops.shell import aws
+from tests.support.status_world import VARIABLES
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -40,9 +43,9 @@ def test_interrupted_verify_still_cleans_up(number: signal.Signals, monkeypatch:
         def clean_up(self, left: list[str]) -> None:
             left.append("asked to clean up")
 
-    monkeypatch.setattr(command, "deployed_in", lambda *_: [(ConsumerSettings, DeployedFunction("orders", {}))])
-    monkeypatch.setattr(command, "subscriptions_in", lambda _: [])
-    monkeypatch.setattr(command, "ConsumerTest", Interrupted)
+    monkeypatch.setattr(Catalog, "functions", lambda *_: [DeployedFunction("orders", VARIABLES)])
+    monkeypatch.setattr(Inventory, "stack_resources", lambda *_: [])
+    monkeypatch.setattr(plan, "ConsumerTest", Interrupted)
     monkeypatch.setattr(
         command, "shared", lambda: SimpleNamespace(sqs=SimpleNamespace(meta=SimpleNamespace(endpoint_url="")))
     )

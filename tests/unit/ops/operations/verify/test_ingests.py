@@ -9,9 +9,10 @@ import pytest
 
 from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check.testing.ledger import InMemoryLedger
-from claim_check_ops.cli import verify as command
-from claim_check_ops.discovery.inventory import DeployedFunction
+from claim_check_ops.discovery.catalog import Catalog
+from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.operations.verify import ingests
+from claim_check_ops.operations.verify import plan as planning
 from tests.support.ingest_world import BUCKET, SETTINGS, TOMBSTONE_SECONDS, IngestWorld
 from tests.support.status_world import VARIABLES
 
@@ -20,7 +21,7 @@ def ingest(name, prefix="in/"):
     own = {"name": name, "ledger_table": name, "filters": [{"prefix": prefix}], "max_object_bytes": 1000}
     handlers = {"apply_put": "a:put", "apply_delete": "a:delete"}
     variables = IngestSettings.to_environment(**SETTINGS | own | handlers, tombstone_seconds=TOMBSTONE_SECONDS)
-    return IngestSettings, DeployedFunction(name, variables)
+    return DeployedFunction(name, variables)
 
 
 @pytest.fixture
@@ -35,8 +36,8 @@ def stack(monkeypatch):
         return {}
 
     def plan(*components):
-        monkeypatch.setattr(command, "deployed_in", lambda *_: components)
-        return command._plan("Stack", Mock())
+        monkeypatch.setattr(Catalog, "functions", lambda *_: components)
+        return planning.plan_for("Stack", other_subscribers=False)
 
     def notify(name):
         assert world.handle(events[-1], ingester=world.ingester(handler, handler, ledger=ledgers[name])).acknowledged
@@ -45,9 +46,9 @@ def stack(monkeypatch):
     monkeypatch.setattr(ingests, "DynamoDbLedger", lambda _, table: ledgers[table])
     monkeypatch.setattr(ingests, "StartCheck", Mock())
     monkeypatch.setattr(ingests, "delete_object", lambda _bucket, key, _: events.append(world.bucket.delete(key)))
-    monkeypatch.setattr(command, "subscriptions_in", lambda _: [])
-    monkeypatch.setattr(command, "ConsumerTest", lambda _: Mock(checks=list))
-    monkeypatch.setattr(command, "inspect_route", lambda _: ([], []))
+    monkeypatch.setattr(Inventory, "stack_resources", lambda *_: [])
+    monkeypatch.setattr(planning, "ConsumerTest", lambda _: Mock(checks=list))
+    monkeypatch.setattr(planning.Plan, "add_file_route", Mock())
     return SimpleNamespace(plan=plan, notify=notify, handler=handler)
 
 
@@ -71,5 +72,5 @@ def test_an_ingest_is_not_tested_if_a_consumer_would_load_the_object(stack, pref
     consumer = DeployedFunction(
         "loader", VARIABLES | ConsumerSettings.to_environment(bucket="own", load_from=[location])
     )
-    plan = stack.plan(ingest("mirror"), (ConsumerSettings, consumer))
+    plan = stack.plan(ingest("mirror"), consumer)
     assert (any(check.sent == "object" for check in plan.checks), bool(plan.not_tested)) == (is_tested, not is_tested)
