@@ -59,12 +59,7 @@ def files_in(delivery: Delivery) -> list[str] | None:
 
 
 def read_file(body: str, locations: Sequence[DropLocation]) -> Envelope:
-    """Return the event for one of the bodies that `files_in` returned.
-
-    Raises:
-        InvalidEnvelope: The body is malformed.
-        UntrustedReference: The object isn't in any of the locations.
-    """
+    """Return the event for a body from `files_in`. Raises `InvalidEnvelope` or `UntrustedReference`."""
     document = json.loads(body)
     if is_pinned_reference(document.get("payloadRef")):
         return _read_envelope(document, locations)

@@ -1,8 +1,4 @@
-"""Handles S3 notifications that don't map to exactly one event.
-
-A notification may list several files, or no file that should be loaded. It may also report a file that was uploaded
-before.
-"""
+"""Handles S3 notifications that list several files, no file to load, or a file that was uploaded before."""
 
 from __future__ import annotations
 
@@ -74,10 +70,7 @@ class DropProcessor:
 
 
 def _parts(delivery: Delivery) -> Iterator[Delivery]:
-    """Yield one delivery for each file in a notification.
-
-    Each delivery gets its own SQS message ID, because the inbox dead-letters a given ID only once.
-    """
+    """Yield a delivery for each file. Each has its own SQS ID, because the inbox dead-letters an ID only once."""
     for number, body in enumerate(files_in(delivery) or (), start=1):
         yield replace(delivery, body=body, sqs_message_id=f"{delivery.sqs_message_id}.{number}")
 

@@ -22,12 +22,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """The gate's write succeeded.
-
-    Attributes:
-        row: The row as it's now stored.
-        interrupted: Whether the row was already ``IN_PROGRESS``, which means that the previous attempt never finished.
-    """
+    """The gate's write succeeded. ``row`` is now stored, and ``interrupted`` means that it was ``IN_PROGRESS``."""
 
     row: InboxRow
     interrupted: bool
@@ -105,10 +100,8 @@ class InboxTable(Protocol):
     ) -> AbstractContextManager[HandlerTransaction]:
         """Open a transaction for a handler. Anything that `complete` hasn't committed is discarded when the block ends.
 
-        Args:
-            deadline: Writes are rejected after this deadline.
-            end_reading: Reads and verifies the rest of the payload. It's called before anything is locked, so that no
-                lock is held during a download.
+        Writes are rejected after the ``deadline``. ``end_reading`` reads and verifies the rest of the payload. It's
+        called before anything is locked, so that no lock is held during a download.
         """
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:

@@ -26,13 +26,7 @@ _MALFORMED: Final = "database: the URL is malformed. Fix: write % as %25, [ as %
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DatabaseUrl:
-    """A parsed PostgreSQL URL.
-
-    Attributes:
-        options: The libpq connection options.
-        auth: Where to get credentials: ``iam``, ``dsql``, or the ARN of a secret.
-        default_dbname: The database to use if neither the URL nor the secret names one.
-    """
+    """A parsed URL: libpq's options, and our own two, which `claim_check.sql.connecting.database` describes."""
 
     options: dict[str, Any]
     auth: str | None
