@@ -20,8 +20,8 @@ from claim_check_examples.documents import DOCUMENTS_TABLE, document_key
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-from claim_check_ops.operations.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.dlq.sending import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import terminal

@@ -34,7 +34,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check.spec.object_keys import id_hash
 from claim_check.sql.connecting import database
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
-from claim_check_ops.operations.dlq.redrive import Redrive
+from claim_check_ops.operations.dlq.sending import Redrive
 from claim_check_ops.ui.server import serve
 from demo.waiting import wait_until
 from tests.support.deployed import run_command

@@ -22,8 +22,8 @@ from claim_check.testing.clock import ManualClock
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-from claim_check_ops.operations.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.dlq.sending import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.operations.events.selection import Selection
 from tests.support.fakes.archive import FakeArchive
 from tests.support.fakes.aws_clients import QueueTags

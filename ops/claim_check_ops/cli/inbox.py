@@ -1,51 +1,62 @@
-"""The ``claim-check inbox`` commands, which show an event's state, list unfinished events, and skip failed ones."""
+"""The ``claim-check inbox`` commands."""
 
 from __future__ import annotations
 
 import heapq
-import os
 import time
+from collections.abc import Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated, Literal
+from typing import Annotated, Final, Literal
 
 import typer
+from rich.table import Table
 
 from claim_check.aws import wiring
-from claim_check.inbox.kept_messages import has_message
-from claim_check.inbox.rows import is_stuck
+from claim_check.inbox import InboxRow
+from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
-from claim_check_ops.cli.rerun import rerun
-from claim_check_ops.discovery.deployments import consumer_settings
-from claim_check_ops.discovery.inventory import current_inventory
-from claim_check_ops.operations.dlq.inbox_copies import export_command, how_to_process
-from claim_check_ops.operations.events.completed_rows import find_completed
+from claim_check_ops.cli.dlq import Terminal, how_to_start, offer, plan_table, progress_bar, show_report
+from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
+from claim_check_ops.discovery.catalog import discover
+from claim_check_ops.discovery.components import Consumer
+from claim_check_ops.operations.dlq.inbox_copies import export_command
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.planner import Planned
+from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Preview, plan_document
 from claim_check_ops.operations.events.loads import committed_items, what_stays
-from claim_check_ops.operations.events.lookup import MAX_ROWS, find
+from claim_check_ops.operations.events.lookup import MAX_ROWS, find, find_completed
 from claim_check_ops.operations.events.row_advice import MAY_BE_MOVED, after_skip
-from claim_check_ops.operations.events.row_views import row_document, row_table, state_in_words
+from claim_check_ops.operations.events.row_views import row_document, row_facts, state_in_words
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.operations.inbox.deadlines import copy_notice, deadlines_of
-from claim_check_ops.operations.inbox.skip import skip_event
+from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages
+from claim_check_ops.operations.inbox.rerun_plan import (
+    RerunPlan,
+    consequences,
+    former_state,
+    plan_rerun,
+    warn_of_blocked_groups,
+)
+from claim_check_ops.operations.inbox.skip import copy_notice, deadlines_of, skip_event
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import (
-    Consumer,
+    BytesPerSecond,
     DryRun,
-    Function,
     Note,
+    Rate,
+    Tenants,
+    Types,
+    age_or_time,
+    moment,
     parse_stuck_after,
 )
+from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import AsJson, counted, format_duration, iso, wrapped_command
+from claim_check_ops.shell.terminal import AsJson
+from claim_check_ops.shell.text import counted, format_duration, iso, pasteable
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from rich.table import Table
-
-    from claim_check.inbox import InboxRow
-    from claim_check.settings import ConsumerSettings
+_LISTED: Final = 20
 
 OpenState = Literal["IN_PROGRESS", "FAILED", "DEAD_LETTERING", "DEAD_LETTERED"]
 
@@ -65,12 +76,12 @@ app = typer.Typer(no_args_is_help=True, help="Show, list, skip, and rerun the ev
 
 
 @app.command()
+@with_option_groups
 def show(
     identity: Identity,
     *,
     tenant: Tenant = None,
-    consumer: Consumer = None,
-    function: Function = None,
+    target: ConsumerTarget,
     max_rows: MaxRows = MAX_ROWS,
     as_json: AsJson = False,
 ) -> None:
@@ -79,7 +90,7 @@ def show(
     Exits with 0 if the event was found, 1 if not, and 2 on a usage error or if the inbox can't be read.
     """
     with terminal.exit_codes(failed=terminal.WRONG_USE):
-        settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
+        settings = discover().one(Consumer, target).settings
         reader = wiring.inbox_table(settings.inbox_table)
         matching = find(
             reader,
@@ -90,7 +101,7 @@ def show(
             with_rejections=settings.dlq_url is None,
         ) or find_completed(reader, identity, consumer=settings.consumer, tenant=tenant, max_rows=max_rows)
     now = time.time()
-    tables = [row_table(row, now=now) for row in matching]
+    tables = [terminal.fields(row_facts(row, now=now)) for row in matching]
     terminal.show({"rows": [row_document(row, now=now) for row in matching]}, *tables, as_json=as_json)
     if not as_json:
         _mention_moved_messages(matching, settings, now)
@@ -100,12 +111,15 @@ def show(
             text += " Completed events are only partly searched without --tenant and the idempotency key."
         if settings.foreign is not None:
             text += " The idempotency key of a CloudEvent is SOURCE#ID."
-        terminal.echo(f"{text} To search all rows, outboxes, and dead-letter queues:", err=True)
-        _echo_command(suggest("find", tenant=tenant, id=identity, selector=""))
+        _advise(
+            f"{text} To search all rows, outboxes, and dead-letter queues:",
+            suggest("find", tenant=tenant, id=identity, selector=""),
+        )
         raise typer.Exit(terminal.FAILED)
 
 
 @app.command("list")
+@with_option_groups
 def list_rows(
     *,
     state: Annotated[
@@ -123,8 +137,7 @@ def list_rows(
     ] = DEFAULT_STUCK_SECONDS,
     tenant: Annotated[str | None, typer.Option(help="Only rows of this tenant.")] = None,
     limit: Annotated[int, typer.Option(help="Maximum number of rows to print.", min=1)] = 50,
-    consumer: Consumer = None,
-    function: Function = None,
+    target: ConsumerTarget,
     max_rows: MaxRows = MAX_ROWS,
     as_json: AsJson = False,
 ) -> None:
@@ -136,12 +149,12 @@ def list_rows(
     """
 
     def wanted(row: InboxRow) -> bool:
-        return selection.has_row(row) and (not stuck or is_stuck(row, now, after_seconds=stuck_after))
+        return selection.has_row(row) and (not stuck or row.is_stuck(now, after_seconds=stuck_after))
 
     selection = Selection(tenants=[tenant] if tenant else [], reasons=[reason] if reason else [])
     now = time.time()
     with terminal.exit_codes(failed=terminal.WRONG_USE):
-        settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
+        settings = discover().one(Consumer, target).settings
         open_rows = wiring.inbox_table(settings.inbox_table).open_rows(settings.consumer, state=state)
         read = list(islice(open_rows, max_rows + 1))
     matching = list(filter(wanted, read[:max_rows]))
@@ -157,9 +170,7 @@ def list_rows(
     if as_json:
         return
     is_filtered = bool(state or reason or stuck or tenant)
-    terminal.echo(
-        _listed(len(rows), len(matching), filtered=is_filtered, cut_at=None if complete else max_rows), err=True
-    )
+    terminal.warn(_listed(len(rows), len(matching), filtered=is_filtered, cut_at=None if complete else max_rows))
     _mention_moved_messages(rows, settings, now)
     _suggest_commands(rows, settings, tenant)
 
@@ -176,36 +187,59 @@ def _rows_table(rows: Sequence[InboxRow], now: float) -> Table:
     return terminal.table(None, headings, cells)
 
 
+def _cells(row: InboxRow, now: float) -> tuple[object, ...]:
+    state = state_in_words(row, now=now)
+    attempts = row.attempts_made
+    idle = format_duration(now - row.updated_at)
+    return row.message_id, row.tenant_id, row.event_type, state, row.display.code, attempts, idle, row.sqs_message_id
+
+
+def _listed(shown: int, matching: int, *, filtered: bool, cut_at: int | None) -> str:
+    text = counted(matching, "unfinished event") if matching else "No unfinished events"
+    if filtered:
+        text += " matches" if matching == 1 else " match"
+    if cut_at is not None:
+        text += f" in the {counted(cut_at, 'row that was', 'rows that were')} read. To read more, raise --max-rows"
+    if shown < matching:
+        text += f". Showing the oldest {shown:,}; to see more, raise --limit"
+    return f"{text}."
+
+
 def _mention_moved_messages(rows: Sequence[InboxRow], settings: ConsumerSettings, now: float) -> None:
-    if settings.dlq_url and any(is_stuck(row, now, after_seconds=DEFAULT_BACKOFF.cap) for row in rows):
-        terminal.echo(f"Note: {MAY_BE_MOVED}. To check:", err=True)
-        _echo_command(suggest("dlq list --messages", consumer=settings.service))
+    if settings.dlq_url and any(row.is_stuck(now, after_seconds=DEFAULT_BACKOFF.cap) for row in rows):
+        _advise(f"Note: {MAY_BE_MOVED}. To check:", suggest("dlq list --messages", consumer=settings.service))
 
 
 def _suggest_commands(rows: Sequence[InboxRow], settings: ConsumerSettings, tenant: str | None) -> None:
-    if blocking := [row for row in rows if settings.dlq_url is None and row.last_code and has_message(row)]:
-        terminal.echo("To save the first failed message and run your handler on it:", err=True)
-        _echo_command(export_command(blocking[0], settings))
-        terminal.echo("To see what skipping it would do:", err=True)
-        _echo_command(suggest("inbox skip", blocking[0].key, note="REASON", consumer=settings.service))
+    if blocking := [
+        row for row in rows if settings.dlq_url is None and row.last_error and row.kept_message.is_readable
+    ]:
+        _advise("To save the first failed message and run your handler on it:", export_command(blocking[0], settings))
+        _advise(
+            "To see what skipping it would do:",
+            suggest("inbox skip", blocking[0].key, note="REASON", consumer=settings.service),
+        )
     if tenant or not rows:
-        terminal.echo("This command lists only unfinished events. To include completed ones:", err=True)
-        _echo_command(suggest("find", tenant=tenant, since="24h", consumer=settings.service))
+        _advise(
+            "This command lists only unfinished events. To include completed ones:",
+            suggest("find", tenant=tenant, since="24h", consumer=settings.service),
+        )
 
 
-def _echo_command(command: str) -> None:
-    terminal.echo(f"  {terminal.pasteable(command)}", err=True)
+def _advise(text: str, command: str) -> None:
+    terminal.warn(text)
+    terminal.warn(f"  {pasteable(command)}")
 
 
 @app.command()
+@with_option_groups
 def skip(
     identity: Identity,
     *,
     tenant: Tenant = None,
     dry_run: DryRun = True,
     note: Note = "",
-    consumer: Consumer = None,
-    function: Function = None,
+    target: ConsumerTarget,
     as_json: AsJson = False,
 ) -> None:
     """Skip a failed event that blocks its message group. Without --go, print its group, error, and next attempt.
@@ -227,14 +261,14 @@ def skip(
     Exits with 0 on success, 1 on an AWS error, and 2 if there is no such event.
     """
     with terminal.exit_codes():
-        settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
+        settings = discover().one(Consumer, target).settings
         now = time.time()
         row = skip_event(settings, identity, tenant=tenant, note=note, dry_run=True)
         deadlines = deadlines_of(row, settings, now=now)
         notice = copy_notice(row, settings, deadlines)
         warns = deadlines is None or deadlines.no_rerun is not None
         if warns:  # warn before anything is lost, even with --json
-            terminal.echo(notice, err=True)
+            terminal.warn(notice)
         name_account(settings.queue_url)
         if not dry_run:
             row = skip_event(settings, row.key, note=note)
@@ -246,34 +280,143 @@ def skip(
     else:
         lines.append(f"Skipped. {after_skip(row)}")
     if deadlines is not None:
-        lines += ["To save it and run your handler on it:", *wrapped_command(export_command(row, settings), indent=4)]
+        lines += offer("To save it and run your handler on it:", export_command(row, settings))
         if not dry_run and deadlines.no_rerun is None:
-            lines += how_to_process(row, settings)
+            purpose = "To process it once the consumer accepts it:" if row.is_rejection else "To process it after all:"
+            lines += offer(purpose, suggest("inbox rerun", id=row.key, consumer=settings.service))
     document = {
         "dryRun": dry_run,
         "row": row_document(row, now=now),
         "copyKeptUntil": iso(deadlines.copy) if deadlines else None,
         "rerunUntil": iso(deadlines.rerun) if deadlines and deadlines.rerun else None,
     }
-    terminal.show(document, row_table(row, now=now), *lines, as_json=as_json)
+    terminal.show(document, terminal.fields(row_facts(row, now=now)), *lines, as_json=as_json)
 
 
-app.command()(rerun)
+@app.command()
+@with_option_groups
+def rerun(
+    *,
+    before: Annotated[
+        float | None,
+        typer.Option(
+            parser=moment,
+            metavar="TIME",
+            help="Only events completed before this time. Pass the time when you deployed the corrected handler, "
+            "such as 2026-07-06T10:00Z. Not needed for skipped or dead-lettered events, or with --from.",
+        ),
+    ] = None,
+    since: Annotated[
+        float | None,
+        typer.Option(
+            parser=age_or_time,
+            metavar="TIME",
+            help="Only events completed since this age or time, such as 2h or 2026-07-06T10:00Z.",
+        ),
+    ] = None,
+    tenant: Tenants = None,
+    event_type: Types = None,
+    identity: Annotated[list[str] | None, typer.Option("--id", help="Event ID or idempotency key. Repeatable.")] = None,
+    former: Annotated[
+        str | None,
+        typer.Option(
+            "--from",
+            metavar="FORMER_INBOX",
+            help="After a restore, the DynamoDB table name or PostgreSQL URL of the inbox that was in use before.",
+        ),
+    ] = None,
+    dry_run: DryRun = True,
+    rate: Rate = DEFAULT_RATE,
+    max_bytes_per_second: BytesPerSecond = None,
+    target: ConsumerTarget,
+    as_json: AsJson = False,
+) -> None:
+    """Process events again, using the messages that are stored in the inbox. Without --go, list the events.
+
+    With --before, completed events are processed again, for example after a handler failed to do its work. Counters are
+    incremented again, and a resumable load starts again at its first item. `message.effect_token`, the idempotency
+    token for a handler's calls to external services, is the same as in the first run.
+
+    With only --id, a skipped or dead-lettered event is processed, even if its message has expired from the dead-letter
+    queue. A partial load resumes after its last committed item.
+
+    Use --from after you restore a database from a backup, to process the events that the backup lacks. Pass the former
+    inbox, which the consumer used until the restore. The former inbox is read in full, and isn't changed. The command
+    sends the events that are completed in the former inbox but not in the live inbox, in the order in which they were
+    last completed. It sends a dead-lettered event only if you name the event with --id.
+
+    With --from, an event is left out if either inbox records it as erased, skipped, or deleted. If the live inbox has
+    no row for such an event, --go copies the row from the former inbox. The copied row makes the consumer ignore an
+    erased or skipped event that is published again. If an outbox is about to send the event, its row is copied even if
+    your filters exclude it.
+
+    With --from, an event is also left out if its ID has been reused for other content, if an outbox has staged its
+    content again under a new ID, or if it would overtake an event of its FIFO group that's waiting in an outbox. The
+    command warns you, and exits with 1, if a FIFO group loses its order, or if an outbox sends to this consumer and
+    doesn't have an event. It still sends those events, so read the preview first.
+
+    After a restore, run this command before you erase or delete any events. An erasure or deletion is recorded in the
+    event's row, and the restored inbox may lack that row. Without that record, this command could bring the event back.
+
+    One message is sent first, as a test. On a FIFO queue, each message joins the end of its message group. To continue
+    after an interruption, run the same command again. Unless you pass both --id and --tenant, the whole inbox is read.
+
+    By default, an event whose payload is in S3 can be rerun for 21 days after it was published. The payload is kept for
+    39 days, but the resent message may need 18 of them: 4 in the queue and 14 in the dead-letter queue. An event with
+    an inline payload can be rerun for all 39 days.
+
+    An event whose message isn't stored in the inbox is listed with the reason. For example, the pipeline may have
+    keep_messages=False. The inbox also doesn't keep a completed message that is larger than 2 KiB, or that was accepted
+    without a checksum because of `allow_unverified`.
+
+    If the handler of a completed event stages the same outbox event again in its `tx`, the outbox event isn't sent
+    twice, unless its row has expired, by default after 40 days. An outbox event whose payload, domainRef, or attributes
+    have changed needs a new ID and idempotency key, and its consumers then process it in addition to the first. For an
+    event that the live inbox has never completed, the handler gets `AlreadyStaged` as it would on a first delivery.
+
+    If an event fails again and blocks its FIFO group, the command prints the `inbox skip` command that frees the
+    group. If someone skips or erases an event while the command is waiting, it's reported as `failed: Skipped` or
+    `failed: Erased`. You can rerun a skipped event again right away.
+
+    Exits with 0 if all selected events are done, 1 if some are not, if some may be doubled or out of order, or on an
+    AWS error, 2 on a usage error, and 130 if interrupted.
+    """
+    if before is None and not identity and former is None:
+        raise typer.BadParameter("pass --before, or name a skipped or dead-lettered event with --id, or pass --from")
+    with terminal.exit_codes(), exit_on_sigterm():
+        consumer = discover().one(Consumer, target)
+        name_account(consumer.settings.queue_url)
+        selection = Selection(
+            consumers=[consumer.settings.consumer], tenants=tenant or (), types=event_type or (), ids=identity or ()
+        )
+        wanted = CompletedEvents(selection=selection, after=since or 0.0, before=before)
+        limit = Limit(rate=rate, bytes_per_second=max_bytes_per_second)
+        plan = plan_rerun(consumer, wanted, limit, Terminal(), former=former, dry_run=dry_run)
+        if dry_run:
+            _show_preview(plan, plan.preview(), as_json=as_json)
+            return
+        report = plan.run(progress_bar)
+        try:
+            show_report(report, as_json=as_json, verb="rerun", **plan.notes)
+        finally:
+            warn_of_blocked_groups(report, plan.events)
 
 
-def _listed(shown: int, matching: int, *, filtered: bool, cut_at: int | None) -> str:
-    text = counted(matching, "unfinished event") if matching else "No unfinished events"
-    if filtered:
-        text += " matches" if matching == 1 else " match"
-    if cut_at is not None:
-        text += f" in the {counted(cut_at, 'row that was', 'rows that were')} read. To read more, raise --max-rows"
-    if shown < matching:
-        text += f". Showing the oldest {shown:,}; to see more, raise --limit"
-    return f"{text}."
+def _show_preview(plan: RerunPlan, preview: Preview, *, as_json: bool) -> None:
+    document = plan_document(preview.steps, plan.options.limit) | {"dryRun": True, **plan.notes}
+    parts: list[Table | str] = [plan_table(document, "rerun")]
+    if steps := preview.with_action("send"):
+        cells = [_rerun_cells(step, plan.events) for step in steps[:_LISTED]]
+        parts.append(terminal.table(None, ("!event", "tenant", "type", "state", "!since"), cells))
+        if len(steps) > _LISTED:
+            parts.append(f"These are the first {_LISTED} of {len(steps):,} events. To list all, add --json.")
+        parts += consequences(steps, plan.events)
+    terminal.show(document, *parts, how_to_start(document, "rerun"), as_json=as_json)
+    if plan.leaves_work_undone or not preview.succeeded:
+        raise typer.Exit(terminal.FAILED)
 
 
-def _cells(row: InboxRow, now: float) -> tuple[object, ...]:
-    state = state_in_words(row, now=now)
-    attempts = row.attempts or row.attempts_spent
-    idle = format_duration(now - row.updated_at)
-    return row.message_id, row.tenant_id, row.event_type, state, row.last_code, attempts, idle, row.sqs_message_id
+def _rerun_cells(step: Planned, events: KeptMessages) -> tuple[object, ...]:
+    message = step.message
+    since = iso(events.row_with(message).updated_at)
+    return message.event_id or message.id, message.known_tenant, message.known_type, former_state(step, events), since

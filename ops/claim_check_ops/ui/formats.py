@@ -1,23 +1,35 @@
-"""Jinja filters that format text, numbers, and times."""
+"""Formats text, numbers, times, and inbox rows for the templates."""
 
 from __future__ import annotations
 
 import re
 import time
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
 from markupsafe import Markup, escape
-from rich.filesize import decimal
 
-from claim_check_ops.shell import terminal
+from claim_check.errors import WAITING
+from claim_check.inbox import InboxRow
+from claim_check.settings import ConsumerSettings
+from claim_check_ops.operations.events.row_advice import blocks_its_group
+from claim_check_ops.operations.events.row_views import row_document
 from claim_check_ops.shell.error_texts import without_fix
-from claim_check_ops.shell.terminal import counted
+from claim_check_ops.shell.text import (
+    INLINE_COMMAND,
+    counted,
+    format_duration,
+    format_size,
+    iso,
+    pasteable,
+    printable,
+    printable_prose,
+)
 
 _UNITS: Final = ((86_400, "day"), (3600, "hour"), (60, "minute"))
 _CLOCKS_DIFFER_SECONDS: Final = 5
 _ERROR_CHARACTERS: Final = 200
-_CODE: Final = re.compile(f"({terminal.INLINE_COMMAND.pattern})")
+_CODE: Final = re.compile(f"({INLINE_COMMAND.pattern})")
 _SPACES_AND_JOINERS: Final = re.compile(r"[\xa0\u1680\u2000-\u200d\u202f\u205f\u3000]")
 
 
@@ -26,26 +38,23 @@ def visible(value: object) -> object:
     if value is None:
         return ""
     if isinstance(value, str) and not isinstance(value, Markup):
-        return terminal.printable(value)
+        return printable(value)
     return value
 
 
 def typed(value: str | None) -> Markup:
-    """Escape the value of a form input as HTML, but leave its control characters unchanged.
-
-    Submitting the form again then sends the same string.
-    """
+    """Escape a form input's value, but keep its control characters, so that the form sends the same string again."""
     return escape(value or "")
 
 
 def for_clipboard(command: str) -> Markup:
     """Escape a command as HTML. Unicode spaces stay literal, which suits every shell; control characters never do."""
     is_harmless = _SPACES_AND_JOINERS.sub("", command).isprintable()
-    return escape(command if is_harmless else terminal.pasteable(command))
+    return escape(command if is_harmless else pasteable(command))
 
 
 def number(value: float) -> str:
-    """Format a number with thousands separators and at most one decimal place."""
+    """Format a number with thousands separators and at most one format_size place."""
     return f"{value:,.1f}".removesuffix(".0")
 
 
@@ -64,7 +73,7 @@ def brief_error(text: str | None) -> str:
 
 def with_code(text: str) -> Markup:
     """Escape a message as HTML, and turn its commands into ``<code>`` elements. Other backticks may be data."""
-    parts = _CODE.split(terminal.printable_prose(text))  # prose and code alternate
+    parts = _CODE.split(printable_prose(text))  # prose and code alternate
     parts[1::2] = [Markup("<code>{}</code>").format(code[1:-1]) for code in parts[1::2]]
     return Markup().join(parts)
 
@@ -76,7 +85,7 @@ def relative_time(moment: float | str) -> Markup:
     """
     if isinstance(moment, str):
         moment = datetime.fromisoformat(moment).timestamp()
-    exact = terminal.iso(moment)
+    exact = iso(moment)
     return Markup('<time datetime="{}" title="{}">{}</time>').format(exact, utc(exact), _ago(time.time() - moment))
 
 
@@ -92,16 +101,37 @@ def _ago(seconds: float) -> str:
     return "in less than a minute" if seconds < -_CLOCKS_DIFFER_SECONDS else "just now"
 
 
+def row_values(row: InboxRow, settings: ConsumerSettings, *, now: float) -> dict[str, Any]:
+    """Return an inbox row's fields as in ``inbox show --json``, with the ``state`` field adjusted for display.
+
+    ``state`` is ``OVERDUE`` if the row's lease expired before its work was done. It is ``BLOCKS_ITS_GROUP`` if the
+    message was rejected or has failed its last attempt, and the consumer has no dead-letter queue.
+    """
+    values = row_document(row, now=now)
+    state = row.operator_decision or row.display.label
+    if values["overdue"]:
+        state = "OVERDUE"
+    elif state == "FAILED" and blocks_its_group(row, settings):
+        state = "BLOCKS_ITS_GROUP"
+    return values | {"state": state_or_waiting(state, row.display.code)}
+
+
+def state_or_waiting(state: str, code: str | None) -> str:
+    """Return ``WAITING`` for a handler's wait or a queued rerun, which are stored as ``FAILED``."""
+    return "WAITING" if state == "FAILED" and code in {WAITING, "Rerun"} else state
+
+
 FILTERS: Final = {
     "ago": relative_time,
     "brief_error": brief_error,
     "counted": counted,
-    "duration": terminal.format_duration,
+    "duration": format_duration,
     "for_clipboard": for_clipboard,
     "number": number,
-    "pasteable": terminal.pasteable,
+    "pasteable": pasteable,
+    "prose": printable_prose,
     "sentence": sentence,
-    "size": decimal,
+    "size": format_size,
     "typed": typed,
     "utc": utc,
     "with_code": with_code,

@@ -7,13 +7,14 @@ from dataclasses import replace
 
 from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES
 from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
+from claim_check_ops.operations.dlq.announcement import Stopped
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-from claim_check_ops.operations.dlq.redrive import WINDOW, Redrive, RedriveOptions, Stopped
+from claim_check_ops.operations.dlq.redrive import Confirmed, ConfirmedPlanner
+from claim_check_ops.operations.dlq.sending import WINDOW, Redrive, RedriveOptions
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import client, get_queue, listed
-from claim_check_ops.ui.previews import Preview, PreviewedPlanner
 from tests.aws.checks.claims import publish_false_claim
 from tests.aws.deployed_app import sha256, unique
 from tests.aws.runner import Undecided, expect, needs_aws
@@ -131,7 +132,7 @@ def a_previewed_redrive_accounts_for_each_message(app):
     def take_preview():
         selected = dlq.sample(keep=lambda message: message.reason == "NotRedriven").messages
         expect("previewed events", {message.event_id for message in selected}, {*sendable, *lost})
-        return Preview.of(dlq, RedrivePlanner(dlq).plan(selected))
+        return Confirmed.of(RedrivePlanner(dlq).plan(selected))
 
     def heartbeat(_report):
         if app.stopping.is_set():
@@ -139,7 +140,7 @@ def a_previewed_redrive_accounts_for_each_message(app):
 
     preview = app.eventually("the preview", take_preview)
     options = RedriveOptions(selection=Selection(), limit=Limit(rate=10), canary_seconds=app.patience)
-    planner = PreviewedPlanner(dlq, preview)
+    planner = ConfirmedPlanner(dlq, preview)
     report = Redrive(dlq, planner, preview.narrowed(options), run=unique(), heartbeat=heartbeat).run()
     expect("why it stopped, and what it missed", (report.stopped, set(report.unhandled)), (None, set()))
     stayed = {(one.message.event_id, one.code) for one in report.stayed}

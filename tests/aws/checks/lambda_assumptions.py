@@ -1,7 +1,7 @@
 """What the CLI assumes about Lambda's logs."""
 
 from claim_check_ops.discovery import start_check
-from claim_check_ops.ui.logs import log_lines
+from claim_check_ops.ui.message_pages import log_lines
 from tests.aws.deployed_app import unique
 from tests.aws.runner import expect, needs_aws
 

@@ -506,7 +506,7 @@ def test_an_event_that_was_sent_but_is_not_completed_is_named(account, shop, bac
 
 
 def test_reading_the_former_inbox_shows_progress(account, shop, backup, monkeypatch):
-    monkeypatch.setattr("claim_check_ops.operations.inbox.restore.scans._REPORT_EVERY_ROWS", 2)
+    monkeypatch.setattr("claim_check_ops.operations.inbox.restore.former._REPORT_EVERY_ROWS", 2)
     monkeypatch.setattr(terminal, "PROGRESS_SECONDS", 0)
     shop.deploy()
     process(shop, *"abcd", payload=inline())

@@ -18,10 +18,12 @@ from claim_check.messages.payload_kinds import Claim
 from claim_check.runtime import Runtime
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.tables import InboxState
-from claim_check_ops.operations.dlq import listing, listing_views, redrive_views, views
+from claim_check_ops.cli.dlq import group_lines, messages_table, plan_table
+from claim_check_ops.operations.dlq import listing, views
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from claim_check_ops.operations.dlq.queue import Sample
+from claim_check_ops.operations.dlq.redrive import estimate, plan_document
 from claim_check_ops.operations.events.dead_letters import COMPLETED, UNTRACED, DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.terminal import iso
@@ -256,7 +258,7 @@ def test_the_summary_per_failure_reason_shows_counts_sizes_times_and_the_earlies
     assert groups[1]["retentionLeftDays"] is None
     assert (groups[1]["canBeSentBack"], groups[1]["next"]) == ("no", f"show {identity}")
     rows = [views.message_document(one, now=now, retention_seconds=TTL_SECONDS) for one in sample(world).messages]
-    assert "HandlerFailed" in printed(views.messages_table(rows))
+    assert "HandlerFailed" in printed(messages_table(rows))
 
 
 def test_dead_letters_are_grouped_by_error_across_tenants_and_selectable_by_group(world: DlqWorld) -> None:
@@ -269,7 +271,7 @@ def test_dead_letters_are_grouped_by_error_across_tenants_and_selectable_by_grou
     groups = listed(world, world.clock.now())
     assert [(one["messages"], one["tenants"], one["canBeSentBack"]) for one in groups] == [(8, 8, "yes"), (1, 1, "yes")]
     assert groups[1]["error"].startswith("builtins.KeyError at test_sampling.py:")
-    lines = list(listing_views.group_lines(groups[0]))
+    lines = list(group_lines(groups[0]))
     assert len(lines) == 4
     assert "8 tenants (t-0, t-1, t-2, …)" in lines[1]
     option = groups[1]["next"].split()[-1]
@@ -291,7 +293,7 @@ def test_details_show_a_hash_of_the_key_and_never_the_payload(world: DlqWorld) -
     shown = views.details(message, now=0.0, retention_seconds=1.0, reveal=True)
     assert claim.key in shown["body"]
     assert shown["inbox"]["lastCode"] == ErrorCode.HANDLER_FAILED
-    assert "inbox: state" in printed(views.details_table(shown))
+    assert "inbox: state" in dict(views.labeled(shown))
 
 
 def test_an_inline_payload_is_shown_on_request_only(world: DlqWorld) -> None:
@@ -372,11 +374,11 @@ def test_redrive_plan_reports_destinations_and_estimated_duration(world: DlqWorl
     world.lose_payload(world.dead(21)[0])
     dlq = world.dlq()
     planned = RedrivePlanner(dlq).plan(dlq.sample().messages)
-    document = redrive_views.plan(planned, Limit(rate=2.0))
-    table = printed(redrive_views.plan_table(document))
+    document = plan_document(planned, Limit(rate=2.0))
+    table = printed(plan_table(document))
     assert "redrive" in table
     assert "MissingPayload" in table
-    assert redrive_views.estimate(document).endswith("At 2 per second, that takes at least 10 s.")
-    limited = redrive_views.plan(planned, Limit(rate=2.0, bytes_per_second=10.0))
+    assert estimate(document).endswith("At 2 per second, that takes at least 10 s.")
+    limited = plan_document(planned, Limit(rate=2.0, bytes_per_second=10.0))
     assert limited["messages"] == 20
     assert limited["seconds"] == limited["payloadBytes"] / 10

@@ -11,14 +11,12 @@ from typing import TYPE_CHECKING, Final
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check_ops.operations.dlq.redrive import Stopped
-from claim_check_ops.shell.terminal import counted, echo, operator
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.shell.text import counted, operator
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
-
-    from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-    from claim_check_ops.operations.dlq.report import Report
 
 _PREFIX: Final = "claim-check:redrive:"
 _STOP: Final = ":stop"
@@ -31,16 +29,19 @@ _EXPIRY_SECONDS: Final = 300
 """How long a tag stays valid without an update. A killed redrive's messages stay hidden for the same time."""
 
 
+class Stopped(Exception):
+    """Raised to stop a redrive early. The message gives the reason."""
+
+
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A running redrive, as read from the SQS tag that the redrive puts on its dead-letter queue."""
+    """A running redrive, as its tag describes it."""
 
     run: str
     operator: str
     sent: int
 
     def __str__(self) -> str:
-        """Describe the redrive for the output of `status` and `dlq stop`."""
         return f"redrive {self.run} by {self.operator}, which has sent at least {counted(self.sent, 'message')}"
 
 
@@ -58,19 +59,13 @@ def stop_all(dlq: DeadLetterQueue) -> list[Running]:
 
 
 class Announcement:
-    """Maintains a tag on the dead-letter queue that tells other operators that this redrive is running.
-
-    If SQS rejects a tag request, a warning is printed and the redrive continues.
+    """The tag of one redrive, which `beat` first writes. If SQS rejects a request, the redrive only warns.
 
     Attributes:
         stopped_by: The operator who asked the redrive to stop. Another thread may set this.
     """
 
     def __init__(self, dlq: DeadLetterQueue, run: str) -> None:
-        """Prepare to tag the dead-letter queue, to show that the redrive with the ID ``run`` is running.
-
-        The tag isn't written until the first call of `beat`.
-        """
         self._dlq = dlq
         self._key = _PREFIX + run
         self._read_at = self._written_at = float("-inf")
@@ -78,13 +73,7 @@ class Announcement:
         self.stopped_by: str | None = None
 
     def beat(self, report: Report) -> None:
-        """Refresh the queue tag that shows this redrive's progress, and check whether an operator has requested a stop.
-
-        Each step is skipped if it ran recently.
-
-        Raises:
-            Stopped: An operator has asked the redrive to stop.
-        """
+        """Refresh the tag, and raise `Stopped` if an operator has asked for that. It skips recent requests."""
         sqs = self._dlq.sqs
         url = self._dlq.url
         now = self._dlq.runtime.now()
@@ -116,7 +105,9 @@ class Announcement:
         except (ClientError, BotoCoreError) as error:
             if not self._warned:
                 fix = "allow sqs:ListQueueTags, sqs:TagQueue and sqs:UntagQueue on the dead-letter queue"
-                echo(f"Other operators cannot see or stop this redrive: {code_of(error)}. Fix: {fix}", err=True)
+                self._dlq.observer.warn(
+                    f"Other operators cannot see or stop this redrive: {code_of(error)}. Fix: {fix}"
+                )
             self._warned = True
 
 

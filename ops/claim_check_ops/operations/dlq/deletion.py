@@ -5,57 +5,118 @@ from __future__ import annotations
 import json
 import os
 import secrets
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import islice
+from functools import partial
 from pathlib import Path
-from typing import Final
-
-from botocore.exceptions import ClientError
+from typing import Final, NamedTuple
 
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ClaimCheckError, ErrorCode
-from claim_check.inbox.kept_messages import has_message
-from claim_check.inbox.message_copies import without_copy
-from claim_check.inbox.rows import InboxRow, is_dead_letter, is_deleted
+from claim_check.inbox import Status
+from claim_check.inbox.rows import InboxRow
 from claim_check.messages.delivery import Delivery, queue_name
 from claim_check.messages.payload_kinds import ComparedClaim
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.spec.tables import dead_letter_keys
 from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE, FIRST_MESSAGE_ID, ORIGINAL_MESSAGE_ID
-from claim_check_ops.operations.dlq.inbox_copies import kept_delivery
+from claim_check_ops.operations.dlq.inbox_copies import kept_delivery, kept_messages
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample, Source
+from claim_check_ops.operations.dlq.selecting import (
+    checked_selection,
+    ids_of,
+    selected_messages,
+    unambiguous,
+    unmatched_ids,
+)
+from claim_check_ops.operations.dlq.uploads import is_by_name
+from claim_check_ops.operations.dlq.views import Document
 from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage
-from claim_check_ops.operations.events.lookup import MAX_ROWS
+from claim_check_ops.operations.events.loads import committed_items, what_stays
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.shell.terminal import operator, printable
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import counted, operator, printable
 
-_GIVEN_UP: Final = ("DEAD_LETTERING", "DEAD_LETTERED")
+_GIVEN_UP: Final = (Status.DEAD_LETTERING, Status.DEAD_LETTERED, Status.DELETED)
 _NO_WRITE_ACCESS: Final = ("AccessDenied", "AccessDeniedException", "InsufficientPrivilege", "ReadOnlySqlTransaction")
 """DynamoDB's and PostgreSQL's codes for a denied write. The stores raise the same class of error as in an outage."""
+
+
+class Deleted(NamedTuple):
+    """What `delete` has done, or would do.
+
+    Attributes:
+        only_in_inbox: How many of the messages were found only as copies in the inbox.
+        warnings: What the deletion means for partial loads and reruns.
+    """
+
+    deletion: Deletion
+    sample: Sample
+    selected: Sequence[DeadLetteredMessage]
+    only_in_inbox: int
+    unmatched_ids: Sequence[str]
+    warnings: Sequence[str]
+
+    @property
+    def succeeded(self) -> bool:
+        """Whether no selected message can be left."""
+        if self.unmatched_ids or self.deletion.refused or self.deletion.inbox_failure:
+            return False
+        named = set(self.deletion.selection.ids)
+        return not self.sample.unseen or (bool(named) and named <= {message.id for message in self.selected})
+
+    def document(self) -> Document:
+        deletion = self.deletion
+        return {
+            "unmatchedIds": self.unmatched_ids,
+            "messages": [message.id for message in self.selected],
+            "notDeleted": sorted(deletion.refused),
+            "unseen": self.sample.unseen,
+            "copies": str(deletion.copies) if deletion.copies.exists() else None,
+            "warnings": list(filter(None, [*self.warnings, inbox_warning(deletion).removeprefix("Warning: ")])),
+        }
+
+
+def delete(dlq: DeadLetterQueue, selection: Selection, note: str, *, dry_run: bool, sees_archive: bool) -> Deleted:
+    """Delete the selected messages. Unless it ``sees_archive``, one that seems to have expired may be archived."""
+    now = dlq.runtime.now()
+    find_expired = partial(only_in_inbox, dlq, selection if sees_archive else Selection(), now=now)
+    exact = selection if dry_run else unambiguous(dlq, selection, now=now, further=find_expired)
+    deletion = Deletion(dlq, exact, note, now=now)
+    try:
+        sample = dlq.sample(visit=None if dry_run else deletion.visit, bodies=False, arrivals=bool(exact.ids))
+        if not dry_run:
+            deletion.finish(sample)
+        expired = find_expired(sample)
+        sample.messages += expired
+        if not dry_run:
+            deletion.remove_from_inbox(expired)
+    except (KeyboardInterrupt, ClaimCheckError):
+        if deletion.copies.exists():
+            dlq.observer.warn(f"Copies of the deleted messages are in {deletion.copies}.")
+            dlq.observer.warn("Some selected messages may remain. To see them, repeat the command without --go.")
+        else:
+            dlq.observer.warn("Nothing was deleted.")
+        raise
+    selected = checked_selection(dlq, sample, exact, now) if dry_run else selected_messages(sample, exact, now)
+    unmatched = unmatched_ids(dlq, selection, ids_of(selected), is_partial=sample.is_partial)
+    warnings = list(_event_warnings(dlq, selected, deleted=not (dry_run or deletion.refused)))
+    return Deleted(deletion, sample, selected, len(expired), unmatched, warnings)
 
 
 def only_in_inbox(
     dlq: DeadLetterQueue, selection: Selection, sample: Sample, *, now: float
 ) -> list[DeadLetteredMessage]:
-    """Find the messages named by ``--id`` that survive only as copies in the inbox, and return those copies.
-
-    These messages are no longer in the dead-letter queue or its archive.
-    """
-    found = {identity for message in sample.messages if selection.matches(message, now=now) for identity in message.ids}
+    """Return the inbox's copies of the messages that ``--id`` names, but that have left the queue and its archive."""
+    found = ids_of(message for message in sample.messages if selection.matches(message, now=now))
     named = Selection(ids=selection.ids_not_among(found))
     if not named.ids or sample.unseen or dlq.ingest or dlq.source_queue or dlq.url != dlq.settings.dlq_url:
         return []
-    try:
-        dead_lettered = islice(dlq.inbox.open_rows(dlq.settings.consumer, state="DEAD_LETTERED"), MAX_ROWS)
-        rows = [row for row in dead_lettered if named.has_row(row) and is_dead_letter(row) and has_message(row)]
-    except (ClaimCheckError, ClientError):  # permission to search the inbox is optional
-        return []
     received = {message.inbox_key for message in sample.messages}
+    rows = [row for row in dlq.dead_lettered_rows() if named.has_row(row) and row.kept_message.is_readable]
     rows = [row for row in rows if row.key not in received]
-    messages = dlq.inspector.read([kept_delivery(row, dlq.settings) for row in rows], source="inbox")
-    return [replace(message, row=row) for message, row in zip(messages, rows, strict=True)]
+    return kept_messages(dlq, rows, [kept_delivery(row, dlq.settings) for row in rows])
 
 
 class Deletion:
@@ -88,7 +149,7 @@ class Deletion:
 
         Marking overwrites the reason and the error, by which the event's other messages are still to be selected.
         """
-        if message.row is None or not is_deleted(message.row):
+        if message.row is None or message.row.status is not Status.DELETED:
             return message
         return replace(message, row=self._rows_as_found.get(message.row.key, message.row))
 
@@ -124,7 +185,7 @@ class Deletion:
             try:
                 self._close_rows(deleted, earlier_ids=[row.sqs_message_id for row in rows])
             except ClaimCheckError as error:  # a sample's rows come without their copies
-                self.inbox_keeps_copies |= self._dlq.settings.keep_messages and any(map(is_dead_letter, rows))
+                self.inbox_keeps_copies |= self._dlq.settings.keep_messages and any(row.is_dead_letter for row in rows)
                 self._note_inbox_error(error, deleted)
 
     def remove_from_inbox(self, messages: Sequence[DeadLetteredMessage]) -> None:
@@ -139,7 +200,7 @@ class Deletion:
                     self._note_inbox_error(error, [message])
 
     def _note_inbox_error(self, error: ClaimCheckError, messages: Sequence[DeadLetteredMessage]) -> None:
-        self.inbox_keeps_copies |= any(message.row and message.row.message for message in messages)
+        self.inbox_keeps_copies |= any(one.row and not one.row.kept_message.is_missing for one in messages)
         code = error._aws_code  # noqa: SLF001 - not public API
         if code in _NO_WRITE_ACCESS:
             self.inbox_denial = code
@@ -156,10 +217,7 @@ class Deletion:
                 os.fsync(file.fileno())
 
     def _close_rows(self, messages: Sequence[DeadLetteredMessage], *, earlier_ids: Sequence[str] = ()) -> None:
-        """Mark the inbox rows of these messages as deleted, so that the rows expire.
-
-        A row is left alone if it records a different SQS message.
-        """
+        """Mark the messages' inbox rows as deleted, so that they expire, unless a row records another message."""
         settings = self._dlq.settings
         deleted_ids = {message.id for message in messages}
         original_ids = {original_message_id(message.delivery) for message in messages}
@@ -168,20 +226,17 @@ class Deletion:
         rows += self._dlq.inbox.rows([key for identity in original_ids for key in dead_letter_keys(identity)]).values()
         own = [row for row in rows if row.sqs_message_id in ids and row.consumer == settings.consumer]
         if settings.dlq_url is None:  # the consumer may be retrying the original of a copy: see `Inbox.reopen`
-            own = [row for row in own if row.sqs_message_id in deleted_ids or row.state in _GIVEN_UP]
-        self._rows_as_found |= {row.key: without_copy(row) for row in own if not is_deleted(row)}
+            own = [row for row in own if row.sqs_message_id in deleted_ids or row.status in _GIVEN_UP]
+        self._rows_as_found |= {row.key: row.without_copy() for row in own if row.status is not Status.DELETED}
         inbox = self._dlq.inbox_changes
         with ParallelCalls(PARALLEL) as pool:
             pool.start(lambda row: inbox.mark_deleted(row, note=self._note), own, wait=True)()
             pool.start(self._keep_loaded_content, messages, wait=True)()
 
     def _keep_loaded_content(self, message: DeadLetteredMessage) -> None:
-        """Record in the inbox that an upload was discarded, after the operator has deleted its dead-lettered message.
-
-        This applies only to an upload that conflicts with a fully loaded file of the same name.
-        """
+        """Record that an upload was discarded, if it conflicts with a fully loaded file of the same name."""
         row = message.row
-        if row is None or row.state != "COMPLETED" or message.envelope is None or message.reason != ErrorCode.CONFLICT:
+        if row is None or not row.is_completed or message.envelope is None or message.reason != ErrorCode.CONFLICT:
             return
         if message.origin == "own" and isinstance(message.envelope.payload, ComparedClaim):
             self._dlq.inbox_changes.record_replaced(replace(row, fingerprint=message.envelope.fingerprint))
@@ -192,3 +247,42 @@ def row_predates_redrive(message: DeadLetteredMessage) -> bool:
     noted = message.delivery.noted(ATTRIBUTE_REDRIVE)
     earlier_ids = noted.get(FIRST_MESSAGE_ID), noted.get(ORIGINAL_MESSAGE_ID)
     return message.row is not None and message.row.sqs_message_id in earlier_ids
+
+
+def _event_warnings(dlq: DeadLetterQueue, selected: Sequence[DeadLetteredMessage], *, deleted: bool) -> Iterator[str]:
+    """Yield warnings about any partial loads and reruns among the selected messages."""
+    given_up = [message for message in selected if not (message.is_conflict and is_by_name(dlq.settings, message))]
+    by_name = all(is_by_name(dlq.settings, message) for message in given_up)
+    own = {message.inbox_key for message in selected if not message.is_conflict}  # a conflict has another's row
+    is_gone = deleted and all(message.inbox_key in own for message in given_up if committed_items(message.row))
+    if warning := what_stays((message.row for message in given_up), by_name=by_name, deleted=is_gone):
+        yield warning
+    reruns = [message.row for message in selected if message.delivery.was_completed]
+    if reopened := {row.key for row in reruns if row is not None and not row.is_completed}:
+        yield (
+            f"A rerun has reopened {counted(len(reopened), 'completed event')}, so a duplicate would be applied again. "
+            f"To prevent that, run `{suggest('inbox skip ID')}` for each one within a day of deleting its message."
+        )
+
+
+def inbox_warning(deletion: Deletion) -> str:
+    """Return a warning if the inbox couldn't be updated, and otherwise an empty string."""
+    cause = deletion.inbox_failure or deletion.inbox_denial
+    if cause is None:
+        return ""
+    left = "a copy" if deletion.inbox_keeps_copies else "the state"
+    text = f"The inbox could not be updated ({cause}), so it keeps {left} of what you deleted until its rows expire."
+    if deletion.inbox_keeps_copies:
+        text += f" To remove a copy sooner, run `{_command_to_remove_copy(deletion)}` with its event ID."
+        if not deletion.inbox_failure:
+            text += " That can erase the event and its payload for every consumer, even one that hasn't processed it."
+    if deletion.inbox_denial:
+        text += " To prevent this, get InboxTable.grant_rerun, or a PostgreSQL connection that can write."
+    return f"Warning: {text}"
+
+
+def _command_to_remove_copy(deletion: Deletion) -> str:
+    if deletion.inbox_failure:
+        return suggest("dlq delete --id ID")
+    tenants = list(deletion.selection.tenants)
+    return suggest("erase --id ID", tenant=tenants[0] if len(tenants) == 1 else "TENANT")

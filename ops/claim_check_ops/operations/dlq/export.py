@@ -1,16 +1,17 @@
-"""Writes a dead-lettered message and its payload to a new private folder."""
+"""Finds a failed message, and writes it and its payload to a new private folder."""
 
 from __future__ import annotations
 
 import math
 import os
+import shlex
 import shutil
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from claim_check.consume.acceptance import read
 from claim_check.consume.payload_reader import PayloadReader
@@ -25,25 +26,28 @@ from claim_check.dead_letters.exported import (
 )
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ClaimCheckError, InvalidEnvelope, InvalidSetting, MissingPayload, PermanentError
-from claim_check.handler.repeats import Repeats
-from claim_check.inbox import SKIPPED
+from claim_check.handler.call_loop import CallLoop
+from claim_check.inbox import InboxRow, Status
 from claim_check.ingest.applying import Applier
+from claim_check.ingest.events import ObjectChange
+from claim_check.messages.delivery import Delivery
 from claim_check.payloads.download import CHUNK_BYTES
 from claim_check.payloads.payload import verified
 from claim_check.payloads.room import Amount
-from claim_check.payloads.verified_stream import open_stream
+from claim_check.payloads.verified_stream import VerifiedStream, open_stream
 from claim_check.runtime import Deadline
+from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check.sharing.permits import Permit, Permits
 from claim_check.spec.limits import S3_MAX_OBJECT_BYTES
+from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE, REDRIVE_RERUN
 from claim_check.testing.ledger import InMemoryLedger
+from claim_check_ops.operations.dlq.inbox_copies import kept_delivery, kept_messages, why_no_copy, with_note
 from claim_check_ops.operations.dlq.ingests import DeadLetteredNotification
-
-if TYPE_CHECKING:
-    from claim_check.ingest.events import ObjectChange
-    from claim_check.payloads.verified_stream import VerifiedStream
-    from claim_check.settings import ConsumerSettings, IngestSettings
-    from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
+from claim_check_ops.operations.dlq.selecting import NoSuchMessage, check_other_tenants, messages_with_id
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.lookup import END_OF_TIME, EventIds, find, tenant_of
+from claim_check_ops.shell.suggestions import suggest
 
 _INCOMPLETE_FILE: Final = "incomplete"
 """The temporary name of a payload until it's verified. The file is left behind only if the process is killed."""
@@ -54,22 +58,14 @@ class NotExported(ClaimCheckError):
 
 
 class _NotOneChange(PermanentError):
-    """An S3 notification can't be exported.
-
-    Either the notification isn't about exactly one object, or the object has since been replaced or removed.
-    """
+    """An S3 notification isn't about exactly one object, or the object has since been replaced or removed."""
 
     code = "NotOneChange"
 
 
 @dataclass(frozen=True, slots=True)
 class Export:
-    """The result of an export.
-
-    Attributes:
-        payload_file: The name of the payload file in the folder, if one was written.
-        problem: The reason why the payload couldn't be saved, in which case no handler can run on the export.
-    """
+    """The name of an export's payload file, if it has one, or else the problem that keeps a handler from running."""
 
     payload_file: str | None
     problem: str | None
@@ -79,6 +75,64 @@ def check_new(folder: Path) -> None:
     """Raise `InvalidSetting` if the path already exists."""
     if os.path.lexists(folder):
         raise InvalidSetting(f"{folder} already exists. Fix: name a new folder")
+
+
+def find_message(dlq: DeadLetterQueue, identity: str) -> tuple[Sample, DeadLetteredMessage]:
+    """Find the message with an ID in the dead-letter queue, or else in the inbox. Of several copies, take the latest.
+
+    Raises:
+        NoSuchMessage: There is no such message.
+        InvalidSetting: Different messages have this ID.
+    """
+    sample = Sample()
+    if not dlq.is_missing:
+        sample = dlq.sample(
+            keep=lambda message: identity in message.ids,
+            visit=lambda _, messages: any(message.id == identity for message in messages),  # other IDs are not unique
+        )
+    named = _kept_in_inbox(dlq, identity) if not sample.messages and dlq.ingest is None else []
+    if not named and dlq.is_missing:
+        fix = f"take an ID from `{suggest('inbox list', consumer=dlq.settings.service)}`"
+        raise NoSuchMessage(f"No blocking or skipped event has the ID {identity}. Fix: {fix}")
+    named = named or messages_with_id(dlq, sample, identity)
+    candidates = [message for message in named if message.id == identity] or named
+    if len({(message.inbox_key, message.delivery.body) for message in candidates}) > 1:
+        choices = ", ".join(f"{message.id} (tenant {message.tenant_id}, {message.reason})" for message in candidates)
+        raise InvalidSetting(f"{identity}: {len(candidates)} messages have this ID. Fix: name one of these: {choices}")
+    latest = max(candidates, key=lambda message: message.arrived_at)
+    check_other_tenants(dlq, [identity], [latest])
+    return sample, latest
+
+
+def _kept_in_inbox(dlq: DeadLetterQueue, identity: str) -> list[DeadLetteredMessage]:
+    """Return the inbox's copies of the blocking, skipped, or dead-lettered messages that have this ID."""
+    settings = dlq.settings
+    blocks = settings.dlq_url is None
+    rows = find(dlq.inbox, identity, consumer=settings.consumer, tenant=None)
+    if blocks and not any(identity in {row.key, row.sqs_message_id} for row in rows):  # other IDs aren't unique
+        completed = dlq.inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)
+        rows = list({row.key: row for row in (*rows, *filter(EventIds([identity]).of, completed))}.values())
+    rows = [row for row in rows if _can_be_exported(row, blocks=blocks)]
+    if len(set(map(tenant_of, rows))) > 1:
+        choices = ", ".join(sorted(f"{shlex.quote(row.key)} (tenant {tenant_of(row)})" for row in rows))
+        raise InvalidSetting(f"{identity} is ambiguous: several tenants use this ID. Fix: name one of these: {choices}")
+    kept = [row for row in rows if row.kept_message.is_readable]
+    if rows and not kept:
+        raise NotExported(f"The inbox has no copy of {identity}: {why_no_copy(rows[0], settings)}")
+    return kept_messages(dlq, kept, [_as_exported(row, settings) for row in kept])
+
+
+def _can_be_exported(row: InboxRow, *, blocks: bool) -> bool:
+    if row.is_dead_letter and row.kept_message.is_readable:
+        return True
+    return row.status is Status.SKIPPED or (blocks and not row.is_completed)
+
+
+def _as_exported(row: InboxRow, settings: ConsumerSettings) -> Delivery:
+    delivery = kept_delivery(row, settings)
+    if row.kept_message.copy is None:  # the short form keeps attributes in the body, which is read only in a rerun
+        return with_note(delivery, ATTRIBUTE_REDRIVE, {REDRIVE_RERUN: True})
+    return delivery
 
 
 def export_message(dlq: DeadLetterQueue, message: DeadLetteredMessage, folder: Path) -> Export:
@@ -118,10 +172,7 @@ def export_message(dlq: DeadLetterQueue, message: DeadLetteredMessage, folder: P
 
 
 def _event(settings: ConsumerSettings, message: DeadLetteredMessage) -> ExportedEvent:
-    """Return the event as its handler saw it.
-
-    If the message has no envelope, raise the error with which the consumer would reject the message.
-    """
+    """Return the event as its handler saw it, or raise the error with which the consumer would reject it."""
     if message.envelope is None or message.inbox_key is None:
         raise message.refusal or InvalidEnvelope("body: no envelope")
     attempt = message.attempts or 1
@@ -129,7 +180,7 @@ def _event(settings: ConsumerSettings, message: DeadLetteredMessage) -> Exported
     last_error = None
     has_failed_before = attempt > 1 or message.delivery.redriven
     if has_failed_before and row is not None and row.sqs_message_id == original_message_id(message.delivery):
-        last_error = None if row.last_code == SKIPPED else row.last_message
+        last_error = None if row.last_error is None else row.display.text
     return ExportedEvent(
         envelope=message.envelope,
         attempt=attempt,
@@ -167,7 +218,7 @@ def _save_payload(dlq: DeadLetterQueue, message: DeadLetteredMessage, event: Exp
             with verified(payload):
                 _save(open_stream(payload), folder / name)
 
-    Repeats(permit.turn, dlq.runtime, {}).of_handler(save, permit)
+    CallLoop(permit.turn, dlq.runtime, {}).of_handler(save, permit)
 
 
 # --- Notifications of ingests ---------------------------------------------------------------------------------------
@@ -176,11 +227,7 @@ def _save_payload(dlq: DeadLetterQueue, message: DeadLetteredMessage, event: Exp
 def _save_object(
     dlq: DeadLetterQueue, ingest: IngestSettings, message: DeadLetteredNotification, folder: Path
 ) -> ExportedChange:
-    """Download the S3 object that a dead-lettered notification refers to, and save it in ``folder``.
-
-    The notification is processed by the same code that `S3Ingest` uses, but with an empty in-memory ledger and stand-in
-    handlers. The stand-in put handler writes the object's content to a file. For a deletion, no content is saved.
-    """
+    """Run `S3Ingest`'s code on a notification, with an empty ledger, and a handler that saves the object."""
     if message.refusal is not None:
         raise message.refusal
     if len(message.events) != 1:
@@ -206,10 +253,7 @@ def _save_object(
 
 
 def _permit(dlq: DeadLetterQueue, settings: ConsumerSettings | IngestSettings) -> Permit:
-    """Return the `Permit` (a memory reservation and a deadline) that is required to read a payload.
-
-    This permit reserves nothing and has no deadline, because an export only streams the payload to disk.
-    """
+    """Return a permit that reserves nothing and has no deadline, because an export only streams to disk."""
     return Permit(Permits(settings), Deadline(dlq.runtime, math.inf), Amount())
 
 

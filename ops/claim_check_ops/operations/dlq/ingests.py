@@ -4,22 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from claim_check.dead_letters.messages import dead_letter_reason
 from claim_check.errors import AccessDenied, PermanentError, Unavailable, UntrustedReference
+from claim_check.inbox import InboxRow
 from claim_check.ingest.events import ObjectEvent, ObjectState
 from claim_check.ingest.ledger import matches_event
 from claim_check.ingest.notifications import parse
+from claim_check.messages.delivery import Delivery
+from claim_check.payloads.objects import ObjectReader
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.settings import ConsumerSettings, IngestSettings
-from claim_check_ops.operations.events.dead_letters import UNTRACED, DeadLetteredMessage, PayloadCheck, without_frames
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.messages.delivery import Delivery
-    from claim_check.payloads.objects import ObjectReader
-    from claim_check_ops.operations.events.origin import Origins
+from claim_check_ops.operations.events.dead_letters import (
+    UNTRACED,
+    DeadLetteredMessage,
+    Origins,
+    PayloadCheck,
+    without_frames,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,11 +32,7 @@ class DeadLetteredNotification(DeadLetteredMessage):
 
     @property
     def reason(self) -> str:
-        """The error code that explains why the notification was dead-lettered.
-
-        This is the code recorded in the message, if there is one. Otherwise, it's the code of the error that `S3Ingest`
-        would raise on reading the notification, or ``UNTRACED`` if there is no such error.
-        """
+        """The recorded error code, or else the one that `S3Ingest` would raise on reading the notification."""
         if self.dead_lettered is not None:
             return self.dead_lettered.error_code
         return UNTRACED if self.refusal is None else self.refusal.code
@@ -56,17 +54,13 @@ class NotificationInspector:
     def __init__(
         self, settings: IngestSettings, origins: Origins, objects: ObjectReader | None = None, *, parallel: int = 1
     ) -> None:
-        """Create an inspector. ``origins`` identifies the ingest's messages in a shared dead-letter queue.
-
-        Without ``objects``, it doesn't look for archived objects.
-        """
+        """Without ``objects``, it doesn't look for archived objects."""
         self._objects = objects
         self._parallel = parallel
         self._settings = settings
         self._origins = origins
 
     def read(self, deliveries: Sequence[Delivery], *, source: str) -> list[DeadLetteredMessage]:
-        """Parse each delivery as an S3 notification."""
         return [self._decode(delivery, source) for delivery in deliveries]
 
     def check_payloads(self, messages: Sequence[DeadLetteredMessage]) -> list[PayloadCheck]:
@@ -111,10 +105,7 @@ class NotificationInspector:
 
 
 class NoRows:
-    """An empty stand-in for the inbox, used for the `S3Ingest` construct, which has no inbox table.
-
-    The ``dlq`` commands only call `rows` on this stand-in.
-    """
+    """Stands in for the inbox, which an ingest lacks. The ``dlq`` commands call only `rows` on it."""
 
     def rows(self, _keys: Sequence[str]) -> Mapping[str, InboxRow]:
         return {}

@@ -1,4 +1,4 @@
-"""Collects what ``dlq list`` shows: groups dead letters by cause, and asks S3 about their payloads."""
+"""Lists dead letters: groups them by cause, says whether each group can be redriven, and finds single ones."""
 
 from __future__ import annotations
 
@@ -6,28 +6,134 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from datetime import datetime
+from functools import partial
+from typing import Final, NamedTuple
 
 from claim_check.errors import ErrorCode
-from claim_check_ops.operations.dlq.file_names import files_of
-from claim_check_ops.operations.dlq.planner import RedrivePlanner, why_obsolete
-from claim_check_ops.operations.dlq.replacement import may_need_another_file
-from claim_check_ops.operations.dlq.uploads import SUPERSEDED, is_by_name
-from claim_check_ops.operations.dlq.views import (
-    NAMES_SHOWN,
-    Document,
-    days_left,
+from claim_check.spec.limits import DAY_SECONDS
+from claim_check_ops.operations.dlq.planner import (
+    ALREADY_COMPLETED,
+    REPLACED,
+    ROW_EXPIRED,
+    Planned,
+    RedrivePlanner,
+    why_obsolete,
 )
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
+from claim_check_ops.operations.dlq.replacement import may_need_another_file
+from claim_check_ops.operations.dlq.selecting import check_other_tenants, messages_with_id
+from claim_check_ops.operations.dlq.uploads import LOAD_GIVEN_UP, NEWER_UPLOAD, SUPERSEDED, is_by_name
+from claim_check_ops.operations.dlq.views import NAMES_SHOWN, Document, days_left, details, files_of, message_document
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.loads import LOADED_TWICE, UPLOAD_AGAIN, committed_items
+from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.error_texts import common_text
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import counted, format_duration, iso
 
-if TYPE_CHECKING:
-    from claim_check_ops.operations.dlq.planner import Planned
-    from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+DEFAULT_SAMPLE: Final = 1000
 
 _EXAMPLES: Final = 10
+
+REDRIVE_NEEDS_A_CHANGE: Final = "A redrive sends the same file, so it helps only after the handler has changed."
+_DEPEND_ON_SETTINGS: Final = frozenset({ErrorCode.INVALID_ENVELOPE, ErrorCode.UNTRUSTED_REFERENCE})
+
+
+class Listing(NamedTuple):
+    """The result of ``dlq list``, with a JSON document for each cause and, on request, for each message."""
+
+    sample: Sample
+    groups: list[Document]
+    messages: list[Document]
+    has_files: bool
+    seen_ids: set[str]
+
+    @property
+    def selected(self) -> int:
+        return sum(group["messages"] for group in self.groups)
+
+    def document(self) -> Document:
+        sample = self.sample
+        return {
+            "seen": sample.seen,
+            "unseen": sample.unseen,
+            "selected": self.selected,
+            "about": sample.totals,
+            "countedAll": sample.counted_all,
+            "complete": sample.complete and not sample.at_limit,
+            "hidden": sorted(sample.hidden),
+            "otherQueues": dict(sample.other_queues),
+            "groups": self.groups,
+            "messages": self.messages,
+        }
+
+
+def list_messages(
+    dlq: DeadLetterQueue,
+    selection: Selection,
+    limit: int | None,
+    *,
+    command: Callable[..., str],
+    each: bool,
+    check_payloads: bool,
+    reveal: bool,
+) -> Listing:
+    """Read up to ``limit`` messages, and group the selected ones. ``command`` builds a suggested ``dlq`` command.
+
+    With ``each``, it also describes every message, and with ``check_payloads``, it asks S3 about their payloads.
+    """
+    began_at = dlq.runtime.now()
+    groups = Groups(dlq, reveal=reveal)
+    rows = []
+    claims = []
+    seen_ids: set[str] = set()
+
+    def count(message: DeadLetteredMessage) -> None:
+        if not selection.matches(message, now=began_at):
+            return
+        seen_ids.update(message.ids.intersection(selection.ids))
+        groups.add(message)
+        if check_payloads and message.claim is not None:
+            claims.append(message)
+        if each:
+            retention = dlq.settings.inbox_ttl_seconds
+            deadline = groups.planner.deadline(message)
+            row = message_document(message, now=dlq.runtime.now(), retention_seconds=retention, deadline=deadline)
+            rows.append(row | {"files": files_of(dlq.settings, message) if reveal else None})
+
+    sample = dlq.sample(limit, keep=count, bodies=False)
+    rows = _with_checked_payloads(rows, claims, dlq, groups.planner)
+    return Listing(sample, list(groups.documents(command, _filters(selection))), rows, groups.has_files, seen_ids)
+
+
+def show_message(dlq: DeadLetterQueue, identity: str, *, reveal: bool) -> tuple[Sample, list[Document]]:
+    """Read until a message has this ID, and return the details of the sample's messages, or raise `NoSuchMessage`."""
+    sample = dlq.sample(
+        keep=lambda message: identity in message.ids,
+        visit=lambda _, messages: any(identity in message.ids for message in messages),
+    )
+    named = messages_with_id(dlq, sample, identity)
+    check_other_tenants(dlq, [identity], named)
+    describe = partial(details, now=dlq.runtime.now(), retention_seconds=dlq.settings.inbox_ttl_seconds, reveal=reveal)
+    deadlines = map(RedrivePlanner(dlq).deadline, named, dlq.inspector.check_payloads(named))
+    return sample, [describe(message, deadline=deadline) for message, deadline in zip(named, deadlines, strict=True)]
+
+
+def _filters(selection: Selection) -> list[str]:
+    """Convert a selection back to options, except ``--reason`` and ``--cause``, which each group fills in."""
+    values = {
+        "--tenant": selection.tenants,
+        "--type": selection.types,
+        "--id": selection.ids,
+        "--error": selection.errors,
+    }
+    words = [word for option, given in values.items() for value in given for word in (option, value)]
+    for option, limit in (("--older-than", selection.older_than), ("--since", selection.newer_than)):
+        if isinstance(limit, datetime):
+            words += [option, limit.isoformat()]
+        elif limit is not None:
+            words += [option, f"{limit:.3f}".rstrip("0").rstrip(".") + "s"]
+    return words
 
 
 @dataclass
@@ -65,10 +171,7 @@ class Groups:
     """Groups messages by cause for ``dlq list``, keeping counts and only the first few messages of each group."""
 
     def __init__(self, dlq: DeadLetterQueue, *, reveal: bool = False) -> None:
-        """Create an empty collection of dead-lettered messages, to be grouped by the cause of their failure.
-
-        With ``reveal``, the JSON for each cause lists the S3 addresses of up to ten of its messages' files.
-        """
+        """With ``reveal``, each group's document names up to ten of its messages' files."""
         self._dlq = dlq
         self._reveal = reveal
         self.planner = RedrivePlanner(dlq)
@@ -80,7 +183,6 @@ class Groups:
         return any(group.files for group in self._groups.values())
 
     def add(self, message: DeadLetteredMessage) -> None:
-        """Add a message to the group for its cause."""
         group = self._groups[message.cause]
         at = message.arrived_at
         group.error = common_text(group.error, message.error) if group.examples else message.error
@@ -111,10 +213,7 @@ class Groups:
         return _earliest(*(deadline for deadline in deadlines if deadline and deadline > now))
 
     def documents(self, command: Callable[..., str], filters: Sequence[str] = ()) -> Iterator[Document]:
-        """Yield a JSON document for each group of dead-lettered messages with the same cause, largest group first.
-
-        A document can suggest a command that redrives the group. ``filters`` are extra CLI arguments for that command.
-        """
+        """Yield a JSON document for each group, largest first. ``filters`` are added to its suggested redrive."""
         for group in sorted(self._groups.values(), key=_Group.rank):
             planned = self.planner.plan(group.unfinished_examples or group.examples)
             deadline = self._next_deadline(group.deadline, *(step.deadline for step in planned))
@@ -180,11 +279,7 @@ def _load_document(message: DeadLetteredMessage, command: Callable[..., str], *,
 
 
 def _about_uploads(planned: Sequence[Planned]) -> list[str]:
-    """Explain what a redrive will do with messages whose file was uploaded more than once to the same S3 key.
-
-    For example, a message may be safe to delete because a newer upload has superseded its file. Only decisions that
-    depend on another upload are explained. Messages with the same action and code share one sentence.
-    """
+    """Explain the decisions that depend on another upload to the same key, with a sentence for each kind."""
     by_code: dict[str, list[Planned]] = defaultdict(list)
     for step in planned:
         if step.is_about_uploads:
@@ -216,7 +311,7 @@ def load_advice(step: Planned, *, by_name: bool) -> str:
     return UPLOAD_AGAIN if by_name else LOADED_TWICE
 
 
-def with_checked_payloads(
+def _with_checked_payloads(
     documents: Sequence[Document],
     messages: Sequence[DeadLetteredMessage],
     dlq: DeadLetterQueue,
@@ -229,3 +324,46 @@ def with_checked_payloads(
         if check.state == "missing":
             changes[message.id] |= {"retentionLeftDays": 0.0, "payloadMissing": True}
     return [document | changes.get(document["sqsMessageId"], {}) for document in documents]
+
+
+def file_is_at_fault(document: Document) -> bool:
+    """Return whether a group's messages need corrected files rather than a redrive."""
+    return bool(document["invalidPayload"] and document["replace"])
+
+
+def group_facts(document: Document) -> Iterator[str]:
+    """Yield lines that say when a group's messages failed, for which tenants, and whether they can be redriven."""
+    names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > NAMES_SHOWN else "")
+    times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
+    yield times if names == "-" else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"
+    advice = document["loadAdvice"]
+    if document["committedItems"] and document["messages"] == 1:
+        items = counted(document["committedItems"], "item is", "items are")
+        yield f"Partly loaded: {items} committed. {advice}".strip()
+    elif document["partlyLoaded"]:
+        events = counted(document["partlyLoaded"], "event is", "events are")
+        details = "see below" if document["partlyLoadedEvents"] else "--messages lists all"
+        yield f"{events} partly loaded, with items committed; {details}. {advice}".strip()
+    yield from document["otherUploads"]
+    if document["reason"] == ErrorCode.CONFLICT and not (document["error"] or document["otherUploads"]):
+        yield "An earlier event has the same ID or idempotency key, but different content."
+    why = f" ({', '.join(document['why'])})" if document["why"] else ""
+    if document["obsolete"]:
+        yield f"A redrive sends nothing, and deletes the obsolete messages{why}."
+        return
+    verdict = {"yes": "Can be redriven", "some": "Some can be redriven", "no": "Cannot be redriven"}
+    obstacles = set(document["why"]) - {ALREADY_COMPLETED, REPLACED}
+    if obstacles != set(document["why"]):  # the JSON says "yes", because a redrive leaves none behind
+        verdict["yes"] = verdict["some"]
+    if obstacles <= {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}:  # the operator can name these
+        verdict["no"] = "Held back"
+    depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
+    if depends_on_settings:
+        why = f" with the consumer's current settings{why}"
+    days = document["redriveLeftDays"]
+    expiry = ""
+    if days is not None and days > 0 and ErrorCode.MISSING_PAYLOAD not in document["why"]:
+        expiry = f" Retention ends in {format_duration(days * DAY_SECONDS)}."
+    yield f"{verdict[document['canBeSentBack']]}{why}.{expiry}"
+    if depends_on_settings:
+        yield "To accept another producer's messages, change the consumer's ForeignMessages, deploy, and redrive."

@@ -3,37 +3,24 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import replace
-from itertools import islice
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from botocore.exceptions import ClientError
-
-from claim_check.errors import ClaimCheckError
-from claim_check.inbox.kept_messages import has_message
-from claim_check.inbox.rows import InboxRow, is_dead_letter
+from claim_check.inbox.rows import InboxRow
 from claim_check.messages.delivery import is_fifo, queue_name
-from claim_check_ops.operations.events.lookup import MAX_ROWS
+from claim_check_ops.operations.dlq.planner import Planned
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import counted
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Sequence
-
-    from claim_check_ops.operations.dlq.planner import Planned
-    from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.shell.text import counted
 
 GROUP_WAITS: Final = ("GroupWaits", "an earlier message in its group was not sent")
 OVERTAKES_DEAD_LETTERS: Final = "An event that you send overtakes earlier ones of its group that stay dead-lettered."
 
 
 def with_waiting_groups(planned: Iterable[Planned], *, fifo: bool) -> list[Planned]:
-    """Update a redrive plan so that it doesn't send messages whose FIFO group is blocked by an earlier message.
-
-    The action of those messages changes from ``send`` to ``stay``, which leaves them dead-lettered. This makes the plan
-    match the real redrive, which doesn't send them either.
-    """
+    """Make the messages stay whose FIFO group is blocked by an earlier message, as they do in a real redrive."""
     code, text = GROUP_WAITS
     blocked = set[str | None]()
     steps = []
@@ -73,7 +60,6 @@ class Place(NamedTuple):
 
     @classmethod
     def of(cls, message: DeadLetteredMessage, *, retry_for: float | None) -> Place:
-        """Return a message's place."""
         group = message.delivery.group_id
         is_obsolete = _is_obsolete(message)
         if message.row is None or message.is_conflict:
@@ -92,12 +78,8 @@ class Place(NamedTuple):
 def unread_places(dlq: DeadLetterQueue, read: Sequence[Place]) -> list[Place]:
     """Find the consumer's other dead letters in its inbox, such as a failed canary at the end of a long group."""
     events = {place.event for place in read}
-    try:
-        rows = islice(dlq.inbox.open_rows(dlq.settings.consumer, state="DEAD_LETTERED"), MAX_ROWS)
-        unread = (row for row in rows if is_dead_letter(row) and row.key not in events)
-        return [Place.of_row(row, retry_for=dlq.settings.retry_for_seconds) for row in unread]
-    except (ClaimCheckError, ClientError):  # permission to search the inbox is optional
-        return []
+    unread = (row for row in dlq.dead_lettered_rows() if row.key not in events)
+    return [Place.of_row(row, retry_for=dlq.settings.retry_for_seconds) for row in unread]
 
 
 def overtaking(places: Sequence[Place], sent: Container[str], failed: Container[str] = ()) -> list[str]:
@@ -159,7 +141,7 @@ def how_to_keep_order(step: Planned, dlq: DeadLetterQueue, *, with_go: bool) -> 
     is_own = step.destination is not None and step.destination.name == queue_name(settings.queue_url)
     if not (can_lose_order(dlq) and is_own and canary.event_id and canary.known_tenant):
         return ""
-    lacks_copy = canary.row is not None and is_dead_letter(canary.row) and not has_message(canary.row)
+    lacks_copy = canary.row is not None and canary.row.is_dead_letter and not canary.row.kept_message.is_readable
     verb = "inbox rerun"
     caveat = ""
     if lacks_copy or not settings.keep_messages:
@@ -193,4 +175,4 @@ def overwrite_warning(dlq: DeadLetterQueue, planned: Iterable[Planned]) -> str:
 
 
 def _is_obsolete(message: DeadLetteredMessage) -> bool:
-    return message.replaced or (message.row is not None and message.row.state == "COMPLETED")
+    return message.replaced or (message.row is not None and message.row.is_completed)

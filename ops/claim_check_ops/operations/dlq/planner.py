@@ -5,25 +5,22 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from claim_check.dead_letters.deadlines import Retentions
 from claim_check.errors import ErrorCode, InvalidSetting, ReadRefused, Stale
-from claim_check.inbox.rows import NEVER, unknown_state_of
+from claim_check.inbox.rows import NEVER
 from claim_check.messages.delivery import queue_name
 from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.operations.dlq import uploads
-from claim_check_ops.operations.events.lookup import is_given_up
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck, PayloadState
 from claim_check_ops.operations.events.republishing import NEW_IDENTITY
 from claim_check_ops.shell.aws import Queue, find_queue, location
 from claim_check_ops.shell.suggestions import suggest
-
-if TYPE_CHECKING:
-    from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck, PayloadState
 
 Action = Literal["send", "stay", "done"]
 """The action that a redrive takes for a message. ``done`` means that it's obsolete, and is deleted unsent."""
@@ -124,10 +121,7 @@ class Planned:
 
     @property
     def blocks_group(self) -> bool:
-        """Whether this message can't be redriven yet, so that later messages in its FIFO group must wait too.
-
-        This is true only if the obstacle is temporary, such as an outage or a missing permission.
-        """
+        """Whether a temporary obstacle, such as an outage, makes the rest of its FIFO group wait too."""
         return self.action == "stay" and self.code in _TEMPORARY
 
 
@@ -135,13 +129,7 @@ class RedrivePlanner:
     """Decides whether a redrive should resend each dead-lettered message, and to which queue."""
 
     def __init__(self, dlq: DeadLetterQueue, *, to: str | None = None, named_ids: Collection[str] = ()) -> None:
-        """Plan to send each message to the queue that it came from, or all of them to the queue named ``to``.
-
-        ``named_ids`` are the IDs that the operator passed with ``--id``.
-
-        Raises:
-            InvalidSetting: There is no such queue, or it is the dead-letter queue itself.
-        """
+        """Send to each message's source queue, or to the one named ``to``. ``named_ids`` come from ``--id``."""
         self._dlq = dlq
         self._named_ids = set(named_ids)
         self.queue = dlq.describe()
@@ -199,11 +187,7 @@ class RedrivePlanner:
         )
 
     def last_chance(self, message: DeadLetteredMessage, payload: PayloadCheck) -> float | None:
-        """Return the last time at which a message can be redriven, in epoch seconds, or None if that time is unknown.
-
-        After that time, a redrive refuses the message as ``Stale`` (too old) or ``ShortLived`` (its payload expires too
-        soon).
-        """
+        """Return the time after which a message is refused as ``Stale`` or ``ShortLived``, if that is known."""
         in_s3 = message.claim is not None
         if message.envelope is None or (in_s3 and self._destination(message) is None):
             return None
@@ -228,12 +212,9 @@ class RedrivePlanner:
         return deadline if row is None or row.ttl == NEVER else min(deadline, row.ttl)
 
     def may_have_lost_row(self, message: DeadLetteredMessage) -> bool:
-        """Return whether a message has no inbox row, and is old enough that its row may have expired.
+        """Return whether a message's row may have expired, so that the consumer would start the event from scratch.
 
-        If the row did expire, the consumer would process the event again from scratch.
-
-        The message's age is compared with an estimate of the inbox's original retention. The retention may have been
-        increased since, but existing rows keep their original TTL.
+        It estimates the inbox's original retention, because rows keep their TTL when the retention is extended.
         """
         if message.row is not None:
             return False
@@ -241,12 +222,7 @@ class RedrivePlanner:
         return (message.expires_at(retention) or math.inf) < self._dlq.runtime.now()
 
     def _as_consumer(self, message: DeadLetteredMessage, payload: PayloadCheck) -> PayloadCheck:
-        """Return the result of a payload check, corrected for the permissions of the consumer's IAM role.
-
-        ``payload`` is the result of trying to read the payload with the operator's credentials. The consumer's role may
-        have more or less access than the operator. If the role's permissions are unknown, ``payload`` is returned
-        unchanged.
-        """
+        """Correct a check with the operator's credentials for the consumer's role, if its permissions are known."""
         if message.claim is None or payload.state not in {"readable", "denied"}:
             return payload
         allowed = self._dlq.role.may_read(message.claim)
@@ -256,7 +232,7 @@ class RedrivePlanner:
 
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         destination = self._destination(message)
-        if message.row is not None and (error := unknown_state_of(message.row)):
+        if message.row is not None and (error := message.row.version_error):
             return Planned(message, "stay", destination, error.code, str(error))
         if settled := _settled_by_inbox(message, destination):
             return settled
@@ -289,7 +265,7 @@ class RedrivePlanner:
         """Return the code and the explanation of why a message can't be sent, or None if it can."""
         if message.is_conflict and not uploads.may_take_over(self._dlq.settings, message):
             text = "a different event has the same idempotency key, so the consumer would dead-letter it again"
-            if message.row is not None and message.row.state != "COMPLETED":
+            if message.row is not None and not message.row.is_completed:
                 text += ". To correct the file of that event, use `claim-check dlq replace`"
             if not message.of_files:  # a dropped file has no ID to choose
                 text += f". {_REUSED_ID}"
@@ -326,10 +302,7 @@ class RedrivePlanner:
         )
 
     def _expires_at(self, message: DeadLetteredMessage, payload: PayloadCheck | None) -> float:
-        """Return when the event expires or its payload is deleted, whichever comes first.
-
-        An event expires when it's older than the inbox's TTL. The consumer then rejects the event as ``Stale``.
-        """
+        """Return when the event becomes ``Stale`` or its payload is deleted, whichever comes first."""
         retention = self._dlq.settings.inbox_ttl_seconds
         ends = [message.expires_at(retention)]
         if payload is not None:
@@ -345,11 +318,7 @@ class RedrivePlanner:
         return queue
 
     def _source_queue(self, message: DeadLetteredMessage) -> Queue | None:
-        """Return the queue that a message came from, according to its dead-letter reason or to SQS.
-
-        The named queue is accepted only if it uses this dead-letter queue, because a sender can put any queue name in a
-        message.
-        """
+        """Return the queue that a message names, if it uses this dead-letter queue: a sender can name any queue."""
         name = message.source_queue
         account = (message.delivery.dead_letter_source or "").rpartition(":")[0]
         if name is None or (message.dead_lettered is None and account != self.queue.arn.rpartition(":")[0]):
@@ -367,14 +336,11 @@ def why_obsolete(message: DeadLetteredMessage) -> str | None:
 
 
 def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -> Planned | None:
-    """Return the plan for a message if the inbox shows that its event is completed or its payload was replaced.
-
-    Returns None for any other message.
-    """
+    """Return the plan for a message if the inbox shows that its event is completed or its payload was replaced."""
     row = message.row
     if row is None or message.origin != "own":
         return None
-    if message.replaced and row.state != "COMPLETED":
+    if message.replaced and not row.is_completed:
         text = (
             "its event has another file and is not finished; if no other message is left, "
             "repeat `claim-check dlq replace`"
@@ -382,20 +348,16 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
         return Planned(message, "stay", destination, "BeingReplaced", text)
     if message.replaced:
         return Planned(message, "done", destination, REPLACED, "its event's file has been replaced")
-    if row.state == "COMPLETED" and not message.is_conflict:
-        text = f"its event was {str(row.last_code).lower()}" if is_given_up(row) else "its event is already completed"
+    if row.is_completed and not message.is_conflict:
+        text = f"its event was {row.status.name.lower()}" if row.is_given_up else "its event is already completed"
         return Planned(message, "done", destination, ALREADY_COMPLETED, text)
     return None
 
 
 def _depends_on_decoder(message: DeadLetteredMessage) -> bool:
-    """Return whether the outcome of redriving a message depends on what the consumer's custom decoder does.
+    """Return whether only the consumer's custom decoder can tell the outcome of a redrive.
 
-    For a message that goes through the decoder, the outcome can't be predicted in two cases:
-
-    - The consumer didn't record what the decoder returned for the message.
-    - The consumer rejected what the decoder returned, with any error except `Stale`. The decoder may have been fixed
-      since, so the redrive could succeed.
+    That's so if its result wasn't recorded, or was rejected: the decoder may have been fixed since.
     """
     if not message.by_decoder or isinstance(message.refusal, Stale):
         return False

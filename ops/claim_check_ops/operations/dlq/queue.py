@@ -2,50 +2,45 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
-from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, ClassVar, Final, Protocol, Self, TypeAlias, TypeVar, cast
+
+from botocore.exceptions import ClientError
 
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients, shared
 from claim_check.aws.wiring import inbox_table, polled_queue
-from claim_check.dead_letters.archive import ArchivedMessage
+from claim_check.dead_letters.archive import ArchivedMessage, DeadLetterArchive
 from claim_check.dead_letters.backlog import Backlog
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.errors import ClaimCheckError, InvalidSetting
-from claim_check.inbox import Inbox
-from claim_check.messages.delivery import MessageQueue, is_fifo, queue_name
+from claim_check.inbox import Inbox, InboxRow, InboxStore
+from claim_check.messages.delivery import Delivery, MessageQueue, is_fifo, queue_name
+from claim_check.messages.payload_kinds import Inline
+from claim_check.payloads.objects import ObjectStore
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings
 from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
-from claim_check_ops.discovery import deployments
-from claim_check_ops.discovery.inventory import current_inventory
-from claim_check_ops.operations.dlq.bodies import without_body
+from claim_check_ops.discovery.catalog import Target, discover
+from claim_check_ops.discovery.components import Ingest
 from claim_check_ops.operations.dlq.ingests import NoRows, NotificationInspector, queue_settings
 from claim_check_ops.operations.dlq.role import ConsumerRole
-from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, MessageInspector
-from claim_check_ops.operations.events.origin import Origins
+from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, MessageInspector, Origins
+from claim_check_ops.operations.events.lookup import MAX_ROWS
 from claim_check_ops.operations.events.republishing import ONLY_HERE
-from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import echo
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
-
-    from claim_check.dead_letters.archive import DeadLetterArchive
-    from claim_check.inbox import InboxStore
-    from claim_check.messages.delivery import Delivery
-    from claim_check.payloads.objects import ObjectStore
 
 _Window = TypeVar("_Window")
 
@@ -64,8 +59,15 @@ AT_LIMIT: Final = (
 )
 
 
-class PartlyRead(ClaimCheckError):
-    """Nothing was found in the part of a dead-letter queue that SQS returned."""
+class Observer:
+    """Is told what an operation does while it runs. This one ignores it; the CLI and the console have their own."""
+
+    def warn(self, text: str, command: str = "") -> None:
+        """Tell the operator something that can't wait for the report, with any command that the text introduces."""
+
+    def reading(self) -> AbstractContextManager[Callable[[str], object]]:
+        """Wrap a long read, and provide a function that reports its progress. Both may raise to end the read."""
+        return nullcontext(lambda _: None)
 
 
 class Source(Protocol):
@@ -73,7 +75,7 @@ class Source(Protocol):
 
     @property
     def name(self) -> str:
-        """The name of the place that holds the dead-lettered messages, such as ``queue`` or ``archive``."""
+        """``queue``, ``archive``, or ``inbox``."""
 
     @property
     def ordered(self) -> bool:
@@ -120,7 +122,6 @@ class ArchiveSource:
     name = "archive"
 
     def __init__(self, archive: DeadLetterArchive, queue: str) -> None:
-        """Read the archived messages of the dead-letter queue named ``queue``."""
         self._archive = archive
         self.ordered = is_fifo(queue)
         self._messages = archive.messages(queue)
@@ -133,7 +134,6 @@ class ArchiveSource:
         return [message.delivery for message in messages]
 
     def dated(self, message: DeadLetteredMessage) -> DeadLetteredMessage:
-        """Return a copy of an archived message, with its ``archived_at`` time filled in."""
         return replace(message, archived_at=self._taken[message.id].archived_at or None)
 
     def keep(self) -> None:
@@ -153,22 +153,18 @@ Visit: TypeAlias = Callable[[Source, Sequence[DeadLetteredMessage]], object]
 
 @dataclass(slots=True)
 class Sample:
-    """The result of reading a dead-letter queue and its archive once.
+    """The result of reading a dead-letter queue and its archive once, which counts what it couldn't see.
 
     Attributes:
-        seen: The number of distinct messages read from the selected source queues, before the caller's filter is
-            applied.
-        received: The number of messages read from all source queues. A message that is in both the dead-letter queue
-            and the archive counts twice.
+        seen: The number of distinct messages from the selected source queues, before the caller's filter.
+        received: The number of all messages that were read. One that's both queued and archived counts twice.
         arrived: How many of those arrived during the read.
         totals: The approximate number of messages in each source when the read began.
-        counted_all: False if counting the archived messages stopped at a limit. The archive's total is then a lower
-            bound.
+        counted_all: False if counting the archive stopped at a limit, so that its total is a lower bound.
         complete: False if the caller ended the read early. Even otherwise, some messages may be `unseen`.
         at_limit: Whether the read ended at SQS's limit for in-flight messages.
         hidden: The IDs of messages that couldn't be released, and stay hidden until their visibility timeout ends.
-        other_queues: The number of messages from each source queue that the command doesn't select, such as another
-            consumer's queue. These messages are left out of the sample.
+        other_queues: The number of messages that were left out, by their source queue, such as another consumer's.
     """
 
     messages: list[DeadLetteredMessage] = field(default_factory=list)
@@ -221,6 +217,7 @@ class DeadLetterQueue:
     ingest: IngestSettings | None = None
     monitor: DeadLetterSettings | None = None
     log_group: str | None = None
+    observer: Observer = field(default_factory=Observer)
 
     @classmethod
     def of(
@@ -231,11 +228,7 @@ class DeadLetterQueue:
         archive_bucket: str | None = None,
         clients: Clients | None = None,
     ) -> Self:
-        """Connect to a consumer's dead-letter queue on AWS.
-
-        Raises:
-            InvalidSetting: The consumer has no dead-letter queue.
-        """
+        """Connect to a consumer's dead-letter queue on AWS."""
         url = url or settings.dlq_url
         if url is None:
             raise InvalidSetting(
@@ -261,10 +254,7 @@ class DeadLetterQueue:
 
     @property
     def is_missing(self) -> bool:
-        """Whether the consumer has no dead-letter queue.
-
-        If so, ``url`` is the URL of the consumer's main queue, and callers must never receive from that URL.
-        """
+        """Whether the consumer has no dead-letter queue. ``url`` is then its main queue's: never receive from it."""
         return self.settings.dlq_url is None and self.url == self.settings.queue_url
 
     @cached_property
@@ -277,6 +267,14 @@ class DeadLetterQueue:
         return MessageInspector(
             self.settings, self.inbox, self.objects, origins=origins, runtime=self.runtime, parallel=self.parallel
         )
+
+    def dead_lettered_rows(self) -> list[InboxRow]:
+        """Return the consumer's rows of dead letters, or none if the operator may not search the inbox."""
+        try:
+            rows = islice(self.inbox.open_rows(self.settings.consumer, state="DEAD_LETTERED"), MAX_ROWS)
+            return [row for row in rows if row.is_dead_letter]
+        except (ClaimCheckError, ClientError):
+            return []
 
     @cached_property
     def inbox_changes(self) -> Inbox:
@@ -294,10 +292,7 @@ class DeadLetterQueue:
         return get_queue(self.sqs, self.url)
 
     def count(self, source: Source, limit: int | None = None) -> int:
-        """Return the approximate number of messages in ``source``, which is the dead-letter queue or its archive.
-
-        The queue's count includes in-flight messages. ``limit`` applies only to the archive.
-        """
+        """Return about how many messages a source has, including those in flight. ``limit`` is for the archive."""
         if source.name == ArchiveSource.name and self.archive is not None:
             return self.archive.count(queue_name(self.url), limit)
         return self.describe().total
@@ -308,13 +303,9 @@ class DeadLetterQueue:
 
     @contextmanager
     def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:
-        """Open readers for the archive, if there is one, and the dead-letter queue, for use in a ``with`` block.
+        """Open the archive, if there is one, and then the queue, whose messages are newer.
 
-        The archive's reader comes first in the list, because its messages are older. When the block ends, the messages
-        that are still in flight are made visible in the queue again.
-
-        Args:
-            hidden: A set to which this method adds the IDs of any messages that it couldn't make visible again.
+        At the end, the messages in flight are released. ``hidden`` receives the IDs of those that couldn't be.
         """
         archive = [] if self.archive is None else [ArchiveSource(self.archive, queue_name(self.url))]
         with self.reader(hidden, self._count_backlog()) as reader:
@@ -336,10 +327,7 @@ class DeadLetterQueue:
                 raise
 
     def ahead(self, source: Source, windows: Generator[_Window, None, None]) -> Generator[_Window, None, None]:
-        """Wrap an iterator of message batches (``windows``) so that the next batch is prefetched.
-
-        A FIFO source isn't prefetched, because a group yields more messages only after earlier ones are deleted.
-        """
+        """Prefetch the next window, unless the source is FIFO: a group yields more only after deletions."""
         return one_ahead(windows) if self.parallel > 1 and not source.ordered else windows
 
     def sample(
@@ -352,10 +340,7 @@ class DeadLetterQueue:
         arrivals: bool = True,
         on_progress: Callable[[int, int], object] = lambda *_: None,
     ) -> Sample:
-        """Read up to ``limit`` dead-lettered messages, and then release them.
-
-        Several source queues can share one dead-letter queue. Messages from a source queue that the command doesn't
-        select are counted, but are left out of the sample.
+        """Read up to ``limit`` messages, and then release them. Those from other source queues are only counted.
 
         Args:
             limit: The maximum number of messages to read, or None for all of them.
@@ -367,7 +352,7 @@ class DeadLetterQueue:
         """
         sample = Sample()
         archived = set[str]()
-        with self.sources(sample.hidden) as sources, ExitStack() as reading:
+        with self.observer.reading() as show, self.sources(sample.hidden) as sources, ExitStack() as reading:
             self._estimate_totals(sample, sources, limit, may_stop_early=visit is not None)
             for source in sources:
                 sample.backlog = backlog_of(source)
@@ -380,6 +365,7 @@ class DeadLetterQueue:
                     new = _tally(sample, source, messages, archived)
                     sample.messages += filter(keep, new if bodies else map(without_body, new))
                     on_progress(sample.seen, sum(sample.totals.values()))
+                    show(f"Receiving: {sample.seen} of {sum(sample.totals.values())}")
                     source.keep()
                     if visit and visit(source, _without_other_queues(messages)):
                         sample.complete = False
@@ -434,29 +420,6 @@ def _without_other_queues(messages: Sequence[DeadLetteredMessage]) -> list[DeadL
     return [message for message in messages if message.origin != "other"]
 
 
-def selected_messages(sample: Sample, selection: Selection, now: float) -> list[DeadLetteredMessage]:
-    """Return the messages of a sample that match a selection at the time ``now``.
-
-    Raises:
-        InvalidSetting: There are messages but none of them matches, or an ID matches events of several tenants.
-        PartlyRead: None of the messages up to SQS's in-flight limit matches.
-    """
-    selected = [message for message in sample.messages if selection.matches(message, now=now)]
-    if sample.messages and not selected:
-        kinds = Counter(message.kind for message in sample.messages)
-        raise no_match(selection, kinds, unseen=sample.unseen, at_limit=sample.at_limit)
-    selection.refuse_ambiguous((message.tenant_id, message.ids) for message in selected)
-    return selected
-
-
-def no_match(
-    selection: Selection, kinds: Counter[tuple[str, str, str]], *, unseen: int, at_limit: bool
-) -> ClaimCheckError:
-    """Return the error for filters that match nothing. At SQS's limit they may be right, so it's no usage error."""
-    error = selection.without_match(kinds, unseen=unseen)
-    return PartlyRead(f"{error}. {AT_LIMIT}") if at_limit else error
-
-
 def _windows(source: Source, most: int) -> Generator[Sequence[Delivery], None, None]:
     while most > 0 and (window := source.take(min(WINDOW, most))):
         most -= len(window)
@@ -473,50 +436,78 @@ def one_ahead(windows: Generator[_Window, None, None]) -> Generator[_Window, Non
 
 
 def find_dlq(
-    function: str | None,
-    consumer: str | None = None,
+    target: Target,
     url: str | None = None,
     archive_bucket: str | None = None,
     *,
     archive: bool = True,
-    ingest: str | None = None,
     required: bool = True,
+    warn: Callable[[str], object] = lambda _: None,
 ) -> DeadLetterQueue:
-    """Find the dead-letter queue that is selected by a command's CLI options.
-
-    If the consumer has no dead-letter queue and ``required`` is false, the result is a placeholder whose `is_missing`
-    is true.
-    """
-    inventory = current_inventory()
-    deployed = deployments.dead_letter_source(
-        inventory, os.environ, function=function, consumer=consumer, ingest=ingest
-    )
-    if ingest is not None or not deployed.is_consumer:
-        ingest_settings = IngestSettings.from_environment(deployed.variables)
-        url = url or ingest_settings.dlq_url
+    """Find the dead-letter queue that the options select. Unless it's ``required``, it may be `is_missing`."""
+    catalog = discover()
+    owner = catalog.consumer_or_ingest(target)
+    url = url or owner.settings.dlq_url
+    if isinstance(owner, Ingest):
         if not url:
             raise InvalidSetting(
                 "This ingest has no dead-letter queue: a failed notification blocks its group, and can't be redriven "
                 "or skipped. Fix: find the error in its function's log, and deploy a handler that accepts or ignores "
                 "the object. To read a former dead-letter queue, pass --dlq-url"
             )
-        has_listed_functions = function is None and deployed.deployed_name is not None
+        has_listed_functions = target.function is None and owner.function.deployed_name is not None
         omits_archive = archive and archive_bucket is None  # reading it by default would need more permissions
-        if omits_archive and has_listed_functions and (found := deployments.archive_bucket(inventory, {}, url)):
-            echo(f"Any archived messages are left out. To include them, add --archive-bucket {found}", err=True)
+        if omits_archive and has_listed_functions and (found := discover({}).archive_bucket(url)):
+            warn(f"Any archived messages are left out. To include them, add --archive-bucket {found}")
         bucket = archive_bucket if archive else None
-        dlq = DeadLetterQueue.of(queue_settings(ingest_settings), url=url, archive_bucket=bucket)
-        return replace(dlq, inbox=cast("InboxStore", NoRows()), ingest=ingest_settings, log_group=deployed.logs)
-    settings = ConsumerSettings.from_environment(deployed.variables)
-    url = url or settings.dlq_url
+        dlq = DeadLetterQueue.of(queue_settings(owner.settings), url=url, archive_bucket=bucket)
+        return replace(dlq, inbox=cast("InboxStore", NoRows()), ingest=owner.settings, log_group=owner.function.logs)
+    settings = owner.settings
     if url is None and not required:
         return DeadLetterQueue.of(settings, url=settings.queue_url)
     if archive and archive_bucket is None and url is not None:
-        archive_bucket = deployments.archive_bucket(inventory, {} if function else os.environ, url)
+        archive_bucket = catalog.archive_bucket(url, target)
     dlq = DeadLetterQueue.of(settings, url=url, archive_bucket=archive_bucket if archive else None)
-    dlq = replace(dlq, log_group=deployed.logs)
+    dlq = replace(dlq, log_group=owner.function.logs)
     if archive_bucket is not None:
-        dlq = replace(dlq, monitor=deployments.archive_settings(inventory, {} if function else os.environ, dlq.url))
+        dlq = replace(dlq, monitor=catalog.archive_settings(dlq.url, target))
     if settings.payload_access == "none":
         return dlq
-    return replace(dlq, role=ConsumerRole(settings.payload_role or deployed.role))
+    return replace(dlq, role=ConsumerRole(settings.payload_role or owner.function.role))
+
+
+# --- Messages without their bodies -----------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Dropped(Inline):
+    """Takes the place of an inline payload, and gives its envelope the same size and fingerprint."""
+
+    length: int
+    digest: str
+
+    @property
+    def content_length(self) -> int:
+        return self.length
+
+    @property
+    def sha256(self) -> str:
+        return self.digest
+
+
+class _DroppedUnverified(_Dropped):
+    __slots__ = ()
+
+    verified: ClassVar[bool] = False
+
+
+def without_body(message: DeadLetteredMessage) -> DeadLetteredMessage:
+    """Return a message that can be selected, planned, and listed, but must never be sent, exported, or backed up."""
+    envelope = message.envelope
+    if envelope is not None and isinstance(inline := envelope.payload, Inline):
+        kind = _Dropped if inline.verified else _DroppedUnverified
+        dropped = kind(content_type=inline.content_type, body="", length=inline.content_length, digest=inline.sha256)
+        envelope = replace(envelope, payload=dropped)
+    body = message.delivery.body if message.delivery.replacement_note else ""  # the note names the original file
+    delivery = replace(message.delivery, body=body, receipt_handle="")
+    return replace(message, delivery=delivery, envelope=envelope, row=message.row and message.row.without_copy())

@@ -1,472 +1,273 @@
-"""Redrives dead-lettered messages: first one as a test (the canary), and then the rest at a limited rate.
+"""Previews and runs a redrive, for ``dlq redrive``, ``inbox rerun``, and the console alike.
 
-A message is deleted only after SQS has confirmed its copy. So whenever the process dies, the message is still in the
-dead-letter queue, or its copy is in the destination queue, or both. The next redrive may send it again, and the inbox
-ignores the second copy.
-
-SQS's ``StartMessageMoveTask`` isn't used, because a move task can't select messages, check their payloads, limit bytes
-per second, or find the source queue of a copy that the consumer sent.
+A `Plan` reads the dead letters, and lets `planner` decide whether each one is sent, stays, or is obsolete. Its
+`Plan.preview` ends there. Its `Plan.run` goes on to `sending`, which sends a copy and then deletes the original, while
+`report` follows the copy's inbox row until it shows an outcome.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Container, Generator, Sequence
-from contextlib import ExitStack, closing
+import secrets
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, TypeAlias
+from functools import partial
+from typing import Final, NamedTuple, Self, TypeAlias
 
-from claim_check.dead_letters.messages import redriven_copy
-from claim_check.errors import ClaimCheckError, ErrorCode
-from claim_check.inbox import ERASED, SKIPPED, Guard
-from claim_check.inbox.rows import was_skipped
-from claim_check.publish.batching import Item
-from claim_check.publish.sending import send_all
-from claim_check.retry import Retry
-from claim_check.spec.tables import dead_letter_key, is_database_url
-from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE
-from claim_check_ops.operations.dlq.accounts import Accounts
-from claim_check_ops.operations.dlq.inbox_copies import save_skipped_message
-from claim_check_ops.operations.dlq.order import GROUP_WAITS, how_to_keep_order
-from claim_check_ops.operations.dlq.pace import Limit, Pace, calls
-from claim_check_ops.operations.dlq.planner import ROW_EXPIRED
-from claim_check_ops.operations.dlq.report import Moved, Report
-from claim_check_ops.operations.events.attempts import Baseline
+from claim_check_ops.operations.dlq.announcement import Announcement, Stopped
+from claim_check_ops.operations.dlq.order import order_warning, out_of_order, overwrite_warning, with_waiting_groups
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.planner import ROW_EXPIRED, Action, Planned, RedrivePlanner
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample, Visit, without_body
+from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.dlq.selecting import checked_selection, ids_of, no_match, unambiguous, unmatched_ids
+from claim_check_ops.operations.dlq.sending import OnProgress, Redrive, RedriveOptions
+from claim_check_ops.operations.dlq.views import Document, Verb
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.republishing import ONLY_HERE
-from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.shell.terminal import counted
+from claim_check_ops.shell.text import counted, format_duration, format_size
 
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import OutgoingMessage
-    from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
-    from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
-    from claim_check_ops.shell.aws import Queue
+DEFAULT_RATE: Final = 10.0
 
-WINDOW: Final = 100
-"""The number of messages to read and plan in one batch."""
+PARTICIPLES: Final = {"redrive": "redriven", "rerun": "rerun"}
 
-_SETTLE_SECONDS: Final = 30.0
-_CHECK_SECONDS: Final = 2.0
-_RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
-
-OnProgress: TypeAlias = Callable[[str, int, int], object]
-"""Called with the current step, and the number of messages and payload bytes sent since the last call.
-
-It is also called while the redrive waits.
-"""
+Progress: TypeAlias = Callable[[int], AbstractContextManager[OnProgress]]
+"""Wraps the sending of about this many messages."""
 
 
-class Stopped(Exception):
-    """Raised to stop a redrive early. The message gives the reason."""
-
-
-class _Finished(Exception):
-    """Raised once the requested number of messages has been sent, or all expected messages are handled."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RedriveOptions:
-    """The options of a redrive.
+@dataclass(frozen=True, kw_only=True)
+class Preview:
+    """What a redrive would do.
 
     Attributes:
-        expected_ids: The SQS message IDs of the selected messages, if they're known. The redrive ends once it has
-            handled them all, and reports those that it hasn't.
-        canary_seconds: How long to wait for the consumer to complete the first redriven message (the canary) before
-            sending the rest. None sends no canary.
-        max_failures: The number of redriven messages that may fail again. One more failure stops the redrive.
-        settle_seconds: How long to wait for the last outcomes. None means 30 seconds and, if there is a canary, the
-            lease of any message that had crashed.
-        if_canary_is_slow: What to advise if the canary needs more time. Not every caller has an option for that.
-        suggests_go: Whether a suggested command has ``--go``. The console's don't, as they go into another shell.
+        steps: The action for each selected message, up to the last one that the limit lets it send.
+        out_of_order: The IDs of the messages that would overtake an earlier event of their FIFO group.
+        fifo_warnings: What sending the messages would do to their groups.
+        has_claims: Whether a selected message has its payload in S3, so that the consumer's role matters.
     """
 
-    selection: Selection
-    limit: Limit
-    max_messages: int | None = None
-    expected_ids: frozenset[str] = frozenset()
-    canary_seconds: float | None = 120.0
-    max_failures: int = 5
-    settle_seconds: float | None = None
-    if_canary_is_slow: str = "wait until this event is completed before you continue. Each run tests one event first"
-    suggests_go: bool = True
+    sample: Sample
+    steps: Sequence[Planned]
+    out_of_order: Sequence[str]
+    fifo_warnings: Sequence[str]
+    unmatched_ids: Sequence[str]
+    has_claims: bool
+
+    def with_action(self, action: Action) -> list[Planned]:
+        return [step for step in self.steps if step.action == action]
+
+    @property
+    def succeeded(self) -> bool:
+        """Whether the redrive would handle everything that's selected."""
+        return not (self.unmatched_ids or self.with_action("stay") or self.sample.at_limit)
 
 
-class Redrive:
-    """One run of a redrive, which sends the planned messages and tracks their outcomes."""
+class Confirmed(NamedTuple):
+    """The SQS message IDs of a preview that an operator has confirmed.
 
-    def __init__(
-        self,
-        dlq: DeadLetterQueue,
-        planner: RedrivePlanner,
-        options: RedriveOptions,
-        *,
-        run: str,
-        began_at: float | None = None,
-        on_progress: OnProgress = lambda *_: None,
-        heartbeat: Callable[[Report], object] = lambda _: None,
-    ) -> None:
-        """Prepare a redrive with the ID ``run``.
+    Attributes:
+        to_leave: For each message that stays, the code of the reason why.
+        unseen: About how many more messages might have been selected, if the preview could have received them.
+    """
 
-        The redrive skips messages that are dead-lettered while it runs, unless they are selected by ID.
-        ``heartbeat`` is called between steps, and may raise `Stopped`. The selection's ages count from ``began_at``,
-        which defaults to now.
-        """
-        self._heartbeat = heartbeat
-        self._dlq = dlq
-        self._planner = planner
-        self._options = options
-        self._on_progress = on_progress
-        self._runtime = dlq.runtime
-        self._pace = Pace(options.limit)
-        self._report = Report(run=run, expected_ids=options.expected_ids)
-        now = dlq.runtime.now() if began_at is None else began_at
-        self._accounts = Accounts(dlq, self._report, options.selection, now=now)
-        self._settle_seconds = _SETTLE_SECONDS if options.settle_seconds is None else options.settle_seconds
-        self._canary_due = options.canary_seconds is not None
-        self._checked_at = dlq.runtime.monotonic()
-        self._first_sent_at: float | None = None
-        self._step = "starting"
-        self._refused = 0
-        self._source: Source
-        self._waiting_groups: set[str] = set()  # spans the archive and the queue, which is read after it
-        self._refused_groups: set[str | None] = set()  # groups with a copy that SQS rejected
+    to_send: frozenset[str]
+    to_delete: frozenset[str]
+    to_leave: Mapping[str, str]
+    unseen: int = 0
 
-    def run(self) -> Report:
-        """Run the redrive, and release all held messages. Errors are recorded in the report instead of raised."""
-        report = self._report
-        self._dlq.watch_fifo_archive(lambda: self._heartbeat(report))
-        with ExitStack() as reading:
-            try:
-                try:
-                    for source in reading.enter_context(self._dlq.sources(report.hidden)):
-                        self._drain(source)
-                except _Finished:
-                    pass
-                self._accounts.end_run()
-                self._settle()
-            except Stopped as stopped:
-                report.stopped = str(stopped)
-            except ClaimCheckError as error:
-                report.stopped = f"{type(error).__name__}: {error}"
-            except KeyboardInterrupt:
-                report.stopped = "interrupted"
-                report.interrupted = True
-        return report
-
-    # --- Reading ----------------------------------------------------------------------------------------------------
-
-    def _drain(self, source: Source) -> None:
-        self._source = source
-        self._heartbeat(self._report)  # `dlq stop` must find the redrive before its first window has been read
-        self._accounts.begin_source(source)
-        with closing(self._dlq.ahead(source, self._windows(source))) as coming:
-            for window in coming:
-                self._keep()
-                self._process(window)
-        self._accounts.end_source()
-
-    def _windows(self, source: Source) -> Generator[list[Planned], None, None]:
-        while deliveries := source.take(WINDOW):
-            messages = self._dlq.inspector.read(deliveries, source=source.name)
-            yield self._planner.plan(self._accounts.select(messages))
-
-    def _process(self, window: Sequence[Planned]) -> None:
-        options = self._options
-        report = self._report
-        self._delete([step.message for step in window if self._accounts.is_handled(step.message)])
-        new = [step for step in window if not self._accounts.is_handled(step.message)]
-        self._discard([step for step in new if step.action == "done"])
-        to_send = [step for step in new if step.action != "done" and self._can_be_sent(step)]
-        if options.max_messages is not None:
-            allowed = options.max_messages - len(report.moved)
-            to_send, left_out = to_send[:allowed], to_send[allowed:]
-            # If a send fails, the limit isn't reached and the run goes on. Later messages mustn't overtake these.
-            self._waiting_groups.update(filter(None, (step.message.delivery.group_id for step in left_out)))
-        if self._canary_due and to_send:
-            canary = _most_frequent(to_send, ordered=self._source.ordered)
-            to_send.remove(canary)
-            self._send_canary(canary)
-            self._show("sent")
-        by_queue: dict[str, list[Planned]] = {}
-        for step in to_send:
-            by_queue.setdefault(_queue(step).url, []).append(step)
-        for steps in by_queue.values():
-            self._send_all(steps)
-        self._check_copies()
-        if len(report.moved) == options.max_messages or (report.expected_ids and not report.unhandled):
-            raise _Finished
-
-    def _discard(self, obsolete: Sequence[Planned]) -> None:
-        messages = [step.message for step in obsolete if self._save_if_skipped(step)]
-        self._delete(messages)
-        self._accounts.note_obsolete(messages)
-
-    def _save_if_skipped(self, step: Planned) -> bool:
-        """Return whether an obsolete message can be deleted. If it can't, add it to the report with the reason."""
-        try:
-            self._report.saved += save_skipped_message(self._dlq, step.message)
-        except ClaimCheckError as error:
-            text = (
-                f"its event was skipped, and the inbox did not accept a copy ({type(error).__name__}); redrive it with "
-                "write access to the inbox, or discard it with `claim-check dlq delete`"
-            )
-            if self._source.ordered and self._source.name == "queue":
-                text += ". Until then, it can hold back later messages of its FIFO group"
-            self._stay(step.message, step.code, text)
-            return False
-        return True
-
-    def _can_be_sent(self, step: Planned) -> bool:
-        """Return whether a message can be sent. If it can't, add it to the report with the reason."""
-        if step.action != "send":
-            self._stay(step.message, step.code, step.text, blocks_group=step.blocks_group)
-            return False
-        if self._must_wait(step.message, self._waiting_groups):
-            return False
-        plain = step.message.event_id == step.message.delivery.first_message_id  # its SQS ID is its only ID
-        if plain and ATTRIBUTE_REDRIVE not in self._copy_of(step).attributes:
-            text = (
-                "it is identified by its SQS message ID, and is too large for the attribute that keeps that ID; "
-                "raise the queue's maximum message size if it is below 1 MiB. Otherwise, save the message with "
-                f"`claim-check dlq export`, publish its content as a new event, {ONLY_HERE}, and delete it. "
-                "SQS's StartMessageMoveTask would not keep the ID either"
-            )
-            self._stay(step.message, "SendRefused", text, blocks_group=True)
-            return False
-        if not self._keep_position(step):
-            text = "its inbox row, which had the position of its load, has just expired; run the command again"
-            self._stay(step.message, ROW_EXPIRED, text, blocks_group=True)
-            return False
-        return True
-
-    def _keep_position(self, step: Planned) -> bool:
-        """Extend the TTL of a partly loaded event's inbox row, if the row could expire before the event is redelivered.
-
-        The row records how far the load got. A PostgreSQL consumer deletes expired rows before it checks a message
-        against the inbox, so without the extension, the load would restart from its first item.
-
-        Returns False if the row is already gone.
-        """
-        row = step.message.row
-        now = self._runtime.now()
-        if row is None or not row.position.loops or row.ttl > now + _queue(step).retention_seconds:
-            return True
-        renewed = replace(row, ttl=int(now) + self._dlq.settings.inbox_ttl_seconds)
-        guard = Guard(owner=row.owner, state=row.state, lease_until=row.lease_until, fingerprint=row.fingerprint)
-        try:
-            refused = self._dlq.inbox.replace(renewed, guard=guard)
-        except ClaimCheckError:  # a redrive needs no write access to the inbox, unless the row is about to be deleted
-            if row.ttl <= now and is_database_url(self._dlq.settings.inbox_table):
-                raise
-            return True
-        return refused is None or refused.row is not None
-
-    def _must_wait(self, message: DeadLetteredMessage, groups: Container[str | None]) -> bool:
-        if not self._source.ordered or message.delivery.group_id not in groups:
-            return False
-        self._stay(message, *GROUP_WAITS)
-        return True
-
-    def _stay(self, message: DeadLetteredMessage, code: str, text: str, *, blocks_group: bool = False) -> None:
-        self._accounts.note_stayed(message, code, text)
-        if blocks_group and message.delivery.group_id is not None:
-            self._waiting_groups.add(message.delivery.group_id)
-
-    # --- Sending ----------------------------------------------------------------------------------------------------
-
-    def _send_canary(self, step: Planned) -> None:
-        """Redrive one message as a test, and wait until the consumer has completed it.
-
-        Success is read from the event's inbox row. If the row's key is unknown, the redrive can detect only a
-        rejection. In that case, the wait is limited to ``settle_seconds``, and a timeout isn't an error.
-        """
-        self._canary_due = False
-        copies = self._send([step])
-        if not copies:
-            raise Stopped("the canary could not be sent")
-        self._show("waiting for the first message to finish")
-        copy = copies[0]
-        name = f"the canary, {copy.message_id or copy.sqs_message_id} (its copy is {copy.copy_sqs_message_id}),"
-        seconds = self._options.canary_seconds or 0.0
-        if step.inbox_key is None:
-            seconds = min(seconds, self._settle_seconds)
-        deadline = self._runtime.monotonic() + seconds
-        advice = how_to_keep_order(step, self._dlq, with_go=self._options.suggests_go)
-        self._report.canary_lost_place = bool(advice)  # the wait can also end with Ctrl-C or `dlq stop`
-        while copy.outcome == "open":
-            if self._runtime.monotonic() >= deadline:
-                if step.inbox_key is None:
-                    break
-                fix = "Fix: check that the consumer is running"
-                if copy.has_waited:
-                    fix = "Its handler has asked to wait. Fix: check what it's waiting for"
-                raise Stopped(
-                    f"{name} was not completed within {self._options.canary_seconds:.15g} s. "
-                    f"{fix}, or {self._options.if_canary_is_slow}{advice}"
-                )
-            self._wait(1.0)
-            self._report.update(self._dlq.inbox, self._runtime.monotonic)
-        self._report.canary_lost_place = False
-        if copy.code in {SKIPPED, ERASED}:
-            raise Stopped(f"{name} was {copy.code.lower()} by an operator, not processed")
-        if copy.outcome == "failed":
-            self._report.canary_lost_place = bool(advice)
-            raise Stopped(f"{name} failed: {copy.code}. Fix the cause first{advice}")
-
-    def _send_all(self, steps: Sequence[Planned]) -> None:
-        """Send messages to one queue, in order, with at most one message of a FIFO group in each call."""
-        fifo = _queue(steps[0]).fifo
-        items = [
-            Item(index, self._copy_of(step).size, step.message.delivery.group_id if fifo else None)
-            for index, step in enumerate(steps)
-        ]
-        for call in calls(items, [step.message.payload_bytes for step in steps], self._options.limit):
-            # `_waiting_groups` also has groups that are blocked by a later message, which mustn't hold these back.
-            ready = [steps[index] for index in call if not self._must_wait(steps[index].message, self._refused_groups)]
-            if ready:
-                self._send(ready)
-                self._check_copies()
-
-    def _copy_of(self, step: Planned) -> OutgoingMessage:
-        queue = _queue(step)
-        return redriven_copy(
-            step.message.delivery,
-            reason=step.message.reason,
-            run=self._report.run,
-            now=self._runtime.now(),
-            fifo=queue.fifo,
-            rerun=self._is_rerun(step.message),
-            skipped=self._is_first_completion(step.message),
-            max_bytes=queue.max_message_bytes,
+    @classmethod
+    def of(cls, steps: Sequence[Planned], *, unseen: int = 0) -> Self:
+        return cls(
+            to_send=frozenset(step.message.id for step in steps if step.action == "send"),
+            to_delete=frozenset(step.message.id for step in steps if step.action == "done"),
+            to_leave={step.message.id: step.code for step in steps if step.action == "stay"},
+            unseen=unseen,
         )
 
-    def _is_rerun(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - `Rerun` overrides this
-        return False
-
-    def _is_first_completion(self, message: DeadLetteredMessage) -> bool:
-        """Return whether rerunning the event would be the first time that the handler completes it.
-
-        That's the case if an operator skipped the event, because a skipped event was never processed.
-        """
-        return message.row is not None and was_skipped(message.row)
-
-    def _send(self, steps: Sequence[Planned]) -> list[Moved]:
-        """Send one batch as soon as the rate allows, and delete each message whose copy SQS confirms."""
-        self._wait_for_pace(steps)
-        copies = [self._copy_of(step) for step in steps]
-        results = send_all(self._dlq.queue, _queue(steps[0]).url, copies, retry=_RETRY, runtime=self._runtime)
-        if not any(result.sqs_message_id or result.sender_fault for result in results):
-            raise Stopped(f"SQS is not accepting messages: {results[0].error_code}")
-        moved = []
-        deletable = []
-        for step, result in zip(steps, results, strict=True):
-            message = step.message
-            if result.sqs_message_id is None:
-                text = f"its queue did not accept the copy: {result.error_code}"
-                self._stay(message, "SendRefused", text, blocks_group=True)
-                self._refused_groups.add(message.delivery.group_id)
-                self._refused += 1
-                continue
-            copy = Moved(message.id, message.event_id, result.sqs_message_id, _queue(step).name, message.payload_bytes)
-            copy.inbox_key = step.inbox_key or dead_letter_key(result.sqs_message_id)  # a rejection gets that key
-            copy.baseline = _baseline(message)
-            copy.crash_watch.had_crashed = message.reason == ErrorCode.HANDLER_CRASHED
-            moved.append(copy)
-            deletable.append(message)
-        if moved:
-            self._accounts.note_sent(moved)
-            self._delete(deletable)
-            self._show("sent", len(moved), sum(copy.payload_bytes for copy in moved))
-            self._report.seconds = self._runtime.monotonic() - (self._first_sent_at or 0.0)
-        return moved
-
-    def _wait_for_pace(self, steps: Sequence[Planned]) -> None:
-        while (seconds := self._pace.wait(self._runtime.monotonic())) > 0:
-            self._wait(min(seconds, _CHECK_SECONDS))
-        now = self._runtime.monotonic()
-        self._pace.take(messages=len(steps), payload_bytes=sum(step.message.payload_bytes for step in steps), now=now)
-        if self._first_sent_at is None:
-            self._first_sent_at = now
-        self._keep()
-
-    def _wait(self, seconds: float) -> None:
-        self._runtime.sleep(seconds)
-        self._keep()
-
-    def _keep(self) -> None:
-        self._source.keep()
-        self._heartbeat(self._report)
-        self._show(self._step)
-
-    def _show(self, step: str, messages: int = 0, payload_bytes: int = 0) -> None:
-        self._step = step
-        self._on_progress(step, messages, payload_bytes)
-
-    def _delete(self, messages: Sequence[DeadLetteredMessage]) -> None:
-        if messages:
-            refused = self._source.remove([message.delivery for message in messages])
-            self._accounts.note_deletion(messages, refused=refused)
-
-    # --- Checking copies --------------------------------------------------------------------------------------------
-
-    def _check_copies(self, *, now: bool = False) -> None:
-        """Check the outcomes of the redriven messages, and stop the redrive if too many have failed.
-
-        Unless ``now`` is set, the call does nothing if the last check was less than `_CHECK_SECONDS` ago.
-        """
-        if not now and self._runtime.monotonic() - self._checked_at < _CHECK_SECONDS:
-            return
-        self._report.update(self._dlq.inbox, self._runtime.monotonic)
-        self._checked_at = self._runtime.monotonic()
-        failed = self._report.failed
-        most = self._options.max_failures
-        if self._refused > most:
-            raise Stopped(f"SQS rejected {counted(self._refused, 'message')}")
-        if max(len(failed), self._report.came_back) > most:
-            codes = ", ".join(sorted({copy.code or "" for copy in failed}))
-            raise Stopped(f"{counted(len(failed), 'message')} failed again ({codes}). Fix the cause first")
-
-    def _settle(self) -> None:
-        """Wait for every redriven message to complete or fail, for a limited time."""
-        self._show("waiting for outcomes")
-        began = self._runtime.monotonic()
-        self._check_copies(now=True)
-        while self._runtime.monotonic() < began + max(map(self._patience, self._report.moved), default=0.0):
-            self._wait(1.0)
-            self._check_copies(now=True)
-
-    def _patience(self, copy: Moved) -> float:
-        """Return how long to wait for a message's outcome. Another crash shows only when its lease runs out."""
-        if copy.outcome != "open":
-            return 0.0
-        if self._options.settle_seconds is None and self._options.canary_seconds is not None:
-            return self._settle_seconds + copy.crash_watch.lease_seconds
-        return self._settle_seconds
+    def narrowed(self, options: RedriveOptions) -> RedriveOptions:
+        """Select only the previewed messages. That includes those that stay, because they can block a FIFO group."""
+        ids = self.to_send.union(self.to_delete, self.to_leave)
+        return replace(options, selection=replace(options.selection, sqs_ids=ids), expected_ids=ids, max_messages=None)
 
 
-def _most_frequent(planned: Sequence[Planned], *, ordered: bool) -> Planned:
-    """Choose the canary, which is the first message with the most common reason and event type.
+class ConfirmedPlanner(RedrivePlanner):
+    """Decides again, because a message's state can change, but never sends or deletes more than was confirmed."""
 
-    Messages whose outcome can be observed are preferred. In a FIFO group, only the first message is eligible.
+    def __init__(self, dlq: DeadLetterQueue, confirmed: Confirmed) -> None:
+        super().__init__(dlq)
+        self._preview = confirmed
+
+    def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
+        return [self._as_previewed(step) for step in super().plan(messages)]
+
+    def _as_previewed(self, step: Planned) -> Planned:
+        identity = step.message.id
+        if step.action == "stay" or identity in self._preview.to_send:
+            return step
+        if step.action == "done" and identity in self._preview.to_delete:
+            return step
+        code = self._preview.to_leave.get(identity, "Changed")  # the code decides whether its FIFO group waits
+        return replace(step, action="stay", code=code, text="its state has changed since the preview; preview it again")
+
+
+class Plan:
+    """A redrive that can be previewed or run. The selection's ages count from its creation.
+
+    Attributes:
+        announcement: The tag through which operators see and stop the run.
+        warnings: What the observer was told about messages before they were sent.
     """
-    kinds = Counter((step.message.reason, step.message.event_type) for step in planned)
-    heads: dict[str | None, Planned] = {}
-    for step in planned:
-        heads.setdefault(step.message.delivery.group_id if ordered else step.message.id, step)
-    traceable = [step for step in heads.values() if step.inbox_key is not None]
-    return max(traceable or heads.values(), key=lambda step: kinds[step.message.reason, step.message.event_type])
+
+    def __init__(self, dlq: DeadLetterQueue, options: RedriveOptions, planner: RedrivePlanner) -> None:
+        if dlq.ingest is not None:  # outcomes are read from an inbox
+            options = replace(options, canary_seconds=None, settle_seconds=0.0)
+        self.dlq = dlq
+        self.options = options
+        self.id = secrets.token_hex(6)
+        self.announcement = Announcement(dlq, self.id)
+        self.warnings: list[str] = []
+        self._planner = planner
+        self._began_at = dlq.runtime.now()
+        self._seen_ids: set[str] = set()
+
+    def preview(self) -> Preview:
+        """Decide what to do with each selected message, and change nothing.
+
+        Raises:
+            InvalidSetting: An ID is ambiguous or, with ``must_match``, there are messages but none is selected.
+        """
+        selection = self.options.selection
+        sample, steps = self._read_enough()
+        selected = [message for message in sample.messages if selection.matches(message, now=self._began_at)]
+        if selected or self.options.must_match:
+            checked_selection(self.dlq, sample, selection, self._began_at)
+        steps = steps or self._planner.plan(selected)
+        self._note(steps)
+        steps = _first(with_waiting_groups(steps, fifo=self._planner.queue.fifo), self.options.max_messages)
+        ahead = out_of_order(sample.messages, steps, retry_for=self.dlq.settings.retry_for_seconds)
+        return Preview(
+            sample=sample,
+            steps=steps,
+            out_of_order=ahead,
+            fifo_warnings=list(filter(None, [order_warning(ahead), overwrite_warning(self.dlq, steps)])),
+            unmatched_ids=unmatched_ids(self.dlq, selection, self._seen_ids, is_partial=sample.is_partial),
+            has_claims=any(message.claim for message in selected),
+        )
+
+    def run(self, progress: Progress) -> Report:
+        """Send the selected messages, and wait for their outcomes. It raises as `preview` does."""
+        options = self.options
+        selection = options.selection
+        with closing(self.announcement) as tag:
+            heartbeat = partial(tag.beat, Report(run=self.id))
+            with suppress(Stopped):  # the redrive then stops at its first heartbeat, and reports why
+                exact = unambiguous(self.dlq, selection, now=self._began_at, heartbeat=heartbeat)
+                options = replace(options, selection=exact)
+            queued = self._planner.queue.total
+            with progress(min(queued, options.max_messages or queued)) as on_progress:
+                report = Redrive(
+                    self.dlq,
+                    self._planner,
+                    options,
+                    run=self.id,
+                    began_at=self._began_at,
+                    on_progress=on_progress,
+                    on_planned=self._note_before_sending,
+                    heartbeat=tag.beat,
+                ).run()
+        if options.must_match and report.not_selected and report.did_nothing:
+            raise no_match(selection, report.not_selected, unseen=report.unseen, at_limit=report.at_limit)
+        if report.stopped is None and len(report.moved) != options.max_messages:
+            report.unmatched_ids = unmatched_ids(self.dlq, selection, self._seen_ids, is_partial=report.at_limit)
+        return report
+
+    def _read_enough(self) -> tuple[Sample, list[Planned]]:
+        """Read as far as the run would. Also return the steps, if it took a plan to find the end."""
+        selection = self.options.selection
+        limit = self.options.max_messages
+        wanted = set(selection.sqs_ids)
+        steps: dict[str, Planned] = {}
+
+        def found_all(_: object, messages: Sequence[DeadLetteredMessage]) -> bool:
+            wanted.difference_update(message.id for message in messages)
+            return not wanted
+
+        def has_enough(limit: int, _: object, messages: Sequence[DeadLetteredMessage]) -> bool:
+            new = (message for message in messages if message.id not in steps)  # one can be both archived and queued
+            selected = [without_body(message) for message in new if selection.matches(message, now=self._began_at)]
+            steps.update((step.message.id, step) for step in self._planner.plan(selected))
+            if len(steps) < limit:
+                return False
+            planned = with_waiting_groups(steps.values(), fifo=self._planner.queue.fifo)
+            return sum(step.action == "send" for step in planned) >= limit
+
+        visit: Visit | None = None
+        if wanted:
+            visit = found_all
+        elif limit is not None and not selection.ids:  # any message could make an ID ambiguous
+            visit = partial(has_enough, limit)
+        sample = self.dlq.sample(visit=visit, bodies=False)
+        return sample, list(steps.values())
+
+    def _note(self, steps: Sequence[Planned]) -> None:
+        self._seen_ids |= ids_of(step.message for step in steps).intersection(self.options.selection.ids)
+        for step in steps:
+            if step.action == "send" and step.code == ROW_EXPIRED:
+                self._warn(f"You named {step.message.event_id}, but {step.text}.")
+
+    def _note_before_sending(self, steps: Sequence[Planned]) -> None:
+        self._note(steps)
+        self._warn(overwrite_warning(self.dlq, steps))
+
+    def _warn(self, warning: str) -> None:
+        if warning and warning not in self.warnings:
+            self.warnings.append(warning)
+            self.dlq.observer.warn(f"Warning: {warning}")
 
 
-def _baseline(message: DeadLetteredMessage) -> Baseline:
-    row = message.row
-    if row is None:
-        return Baseline()
-    starts_over = row.state == "COMPLETED" or message.is_conflict  # a rerun or a new payload resets the attempts
-    return Baseline(attempts=0 if starts_over else row.attempts, items=row.position.items)
+def plan(dlq: DeadLetterQueue, options: RedriveOptions, *, to: str | None = None) -> Plan:
+    """Plan to send each selected message to the queue that it came from, or to the queue named ``to``."""
+    return Plan(dlq, options, RedrivePlanner(dlq, to=to, named_ids=options.selection.ids))
 
 
-def _queue(step: Planned) -> Queue:
-    if step.destination is None:
-        raise ValueError(step.message.id)
-    return step.destination
+def _first(planned: Sequence[Planned], count: int | None) -> list[Planned]:
+    """Trim a plan so that it sends at most ``count`` messages."""
+    sent = [step for step in planned if step.action == "send"]
+    beyond = {step.message.id for step in sent[count:]} if count is not None else set()
+    return [step for step in planned if step.message.id not in beyond]
+
+
+def plan_document(planned: Sequence[Planned], limit: Limit) -> Document:
+    """Return a redrive's plan as a JSON document."""
+    sizes = [step.message.payload_bytes for step in planned if step.action == "send"]
+    return {
+        "messages": len(sizes),
+        "payloadBytes": sum(sizes),
+        "seconds": round(limit.seconds(messages=len(sizes), payload_bytes=sum(sizes)), 3),
+        "rate": None if limit.rate == float("inf") else limit.rate,
+        "maxBytesPerSecond": limit.bytes_per_second,
+        "plan": [
+            {
+                "sqsMessageId": step.message.id,
+                "messageId": step.message.event_id,
+                "reason": step.message.reason,
+                "action": step.action,
+                "why": step.code or None,
+                "text": step.text or None,
+                "queue": None if step.destination is None else step.destination.name,
+                "payloadBytes": step.message.payload_bytes,
+            }
+            for step in planned
+        ],
+    }
+
+
+def estimate(document: Document, verb: Verb = "redrive") -> str:
+    """Describe how much a redrive would send, and the minimum time that it would take."""
+    limits = [] if document["rate"] is None else [f"{document['rate']:.15g} per second"]
+    if document["maxBytesPerSecond"] is not None:
+        limits.append(f"{format_size(int(document['maxBytesPerSecond']))}/s")
+    messages = f"{counted(document['messages'], 'message')} ({format_size(document['payloadBytes'])} of payload)"
+    sentence = f"{messages} would be {PARTICIPLES[verb]}."
+    if document["seconds"] < 1:
+        return sentence
+    return f"{sentence} At {' and '.join(limits)}, that takes at least {format_duration(document['seconds'])}."

@@ -14,45 +14,67 @@ always safe to run the command again.
 
 from __future__ import annotations
 
+import codecs
+import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, Literal, Self
+from pathlib import Path
+from typing import Any, Final, Literal, Self
 
 from claim_check.aws.failures import key_fix
-from claim_check.errors import ClaimCheckError, ConsumeError, ErrorCode, LostLease, PublishError
-from claim_check.inbox.rows import ERASED, SKIPPED, awaits_replacement
+from claim_check.consume.acceptance import read
+from claim_check.consume.payload_reader import check_content_type
+from claim_check.dead_letters.messages import redriven_copy
+from claim_check.errors import (
+    ClaimCheckError,
+    ConsumeError,
+    ErrorCode,
+    InvalidSetting,
+    LostLease,
+    PublishError,
+    Stale,
+    UnsupportedContentType,
+)
+from claim_check.handler.attributes import attributes_of, kept_fields
+from claim_check.inbox import InboxRow, Status
+from claim_check.messages.delivery import Delivery, OutgoingMessage
 from claim_check.messages.envelope import Envelope
+from claim_check.messages.envelope_codec import payload_document, to_document
+from claim_check.messages.json_fields import dump
 from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim, compression_of, required_etag
-from claim_check.payloads.source import json_text, opened
-from claim_check.payloads.text import charset_of
+from claim_check.payloads.download import CHUNK_BYTES
+from claim_check.payloads.source import PayloadSource, json_text, opened
+from claim_check.payloads.text import charset_of, declared_decoding
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.preparation import SMALL_BYTES
 from claim_check.publish.sending import send_all
-from claim_check.retry import Retry
+from claim_check.runtime import Retry
 from claim_check.spec import object_keys, tables
-from claim_check.spec.limits import DAY_SECONDS
+from claim_check.spec.limits import DAY_SECONDS, SQS_MAX_VISIBILITY_SECONDS
+from claim_check.spec.media_types import UNKNOWN_TYPE, has_extension, media_type_of
 from claim_check.spec.stored_formats import is_of_load
-from claim_check_ops.operations.dlq import replacement_checks as checks
-from claim_check_ops.operations.dlq.replacement_message import (
-    content_type_for,
-    dropped_original,
-    outgoing,
-    with_envelope,
+from claim_check.spec.wire_format import (
+    ATTRIBUTE_CLAIM_CHECK,
+    ATTRIBUTE_NODE_POINTER,
+    FOREIGN_ATTRIBUTES,
+    ORIGINAL,
+    REPLACEMENT,
+    is_webhook_delivery,
 )
-from claim_check_ops.operations.dlq.replacement_warnings import charset_warnings, warnings_for
+from claim_check_ops.operations.dlq.order import OVERTAKES_DEAD_LETTERS
+from claim_check_ops.operations.dlq.planner import MAY_BE_REPEATED, RedrivePlanner
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Observer, Sample, Source
+from claim_check_ops.operations.dlq.selecting import messages_with_id, require_certain_tenant
+from claim_check_ops.operations.dlq.uploads import current_upload, described, dropped_original
 from claim_check_ops.operations.events.attempts import Baseline, has_failed_since
-from claim_check_ops.operations.events.dead_letters import redacted
-from claim_check_ops.shell.aws import get_queue
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from claim_check.inbox import InboxRow
-    from claim_check.payloads.source import PayloadSource
-    from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, redacted
+from claim_check_ops.operations.events.loads import committed_items
+from claim_check_ops.operations.events.republishing import ITEMS_ARE_NOT_ROWS, ONLY_HERE, how_to_finish
+from claim_check_ops.shell.aws import Queue, get_queue
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import counted, format_size
 
 Outcome = Literal["completed", "loading", "waiting", "retrying", "dead-lettered", "overtaken", "skipped", "erased"]
 """The outcome of a replacement.
@@ -69,11 +91,19 @@ _FILE_ERRORS: Final = frozenset(
         ErrorCode.UNSUPPORTED_CONTENT_TYPE,
     }
 )
-_GIVEN_UP: Final[dict[str | None, Outcome]] = {SKIPPED: "skipped", ERASED: "erased"}
+_GIVEN_UP: Final[dict[Status, Outcome]] = {Status.SKIPPED: "skipped", Status.ERASED: "erased"}
 _RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 _POLL_SECONDS: Final = 1.0
 _DERIVED_GENERATION: Final = 1
 """The key generation that `PayloadReader.derive` uses, which a replacement must not reuse."""
+
+_OF_POINTERS: Final = FOREIGN_ATTRIBUTES | {ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER}
+"""Message attributes to drop, because they would make a consumer parse the new body in another producer's format."""
+
+_USUAL_SHARE: Final = 0.9
+"""A new file that is smaller than this fraction of the old one gets a warning, since corrections rarely are."""
+
+_TWICE: Final = "If it is a correction of this file, continuing applies its rows twice."
 
 
 class Unfinished(ClaimCheckError):
@@ -81,26 +111,30 @@ class Unfinished(ClaimCheckError):
 
 
 def may_need_another_file(message: DeadLetteredMessage) -> bool:
-    """Return whether a corrected payload file might fix a dead-lettered message, so ``dlq replace`` may help.
-
-    For example, the payload may be missing or invalid, or a resumable load may have failed partway.
-    """
+    """Return whether a corrected payload file might fix a dead-lettered message, so ``dlq replace`` may help."""
     row = message.row
-    if row is None or row.state == "COMPLETED" or message.origin != "own" or message.refusal is not None:
+    if row is None or row.is_completed or message.origin != "own" or message.refusal is not None:
         return False
     if message.is_conflict:
-        return message.replaced and row.state == "DEAD_LETTERED"
+        return message.replaced and row.was_dead_lettered
     return is_of_load(row.position) or message.has_invalid_payload or message.reason in _FILE_ERRORS
+
+
+def find_messages(dlq: DeadLetterQueue, identity: str, tenant: str | None) -> Sample:
+    """Return a sample with only the messages that have this ID. Raise unless there are some, of a certain tenant."""
+    sample = dlq.sample(keep=lambda message: identity in message.ids and tenant in {None, message.known_tenant})
+    if not sample.messages:
+        outcome = suggest("find", id=identity, consumer=dlq.settings.service)
+        dlq.observer.warn(f"If you have already replaced its file, `{outcome}` shows the outcome.")
+    named = messages_with_id(dlq, sample, identity, tenant=tenant)
+    if tenant is None:
+        require_certain_tenant(dlq, identity, named, unseen=sample.unseen)
+    return sample
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """The result of replacing a dead-lettered event's payload with a new file.
-
-    Attributes:
-        row: The inbox row from which the outcome was read.
-        not_deleted: The IDs of the event's dead-lettered messages that carry the old payload and couldn't be deleted.
-    """
+    """The outcome, the inbox row that shows it, and the IDs of the old messages that couldn't be deleted."""
 
     outcome: Outcome
     row: InboxRow
@@ -116,7 +150,7 @@ class Result:
         """The error code and message if the new file failed, and otherwise None."""
         if self.outcome not in {"retrying", "dead-lettered"}:
             return None
-        return ": ".join(filter(None, (self.row.last_code, redacted(self.row))))
+        return ": ".join(filter(None, (self.row.display.code, redacted(self.row))))
 
 
 class Replacement:
@@ -129,8 +163,7 @@ class Replacement:
         is_dropped: Whether the event's original payload is a file that was uploaded to a ``load_from`` prefix.
         is_received: Whether the consumer already has the new file, because the command was run before. If so, only the
             event's dead-lettered messages remain to be deleted.
-        warnings: Signs that the operator may not want to go ahead, such as a new file that is much smaller than the old
-            one.
+        warnings: Signs that the operator may not want to go ahead, such as a much smaller file.
     """
 
     def __init__(
@@ -159,26 +192,23 @@ class Replacement:
         self.is_received = self._is_received(now)
         self.warnings: list[str] = []
         if not self.is_received:
-            checks.check_row(self.row, message, self.new, now=now)
-            checks.check_accepted(dlq, with_envelope(message.delivery, old, self.new, bucket=writer.bucket), self.new)
-            self.warnings += warnings_for(dlq, message, old, self.new)
+            _check_row(self.row, message, self.new, now=now)
+            _check_accepted(dlq, _with_envelope(message.delivery, old, self.new, bucket=writer.bucket), self.new)
+            self.warnings += _warnings_for(dlq, message, old, self.new)
 
     @classmethod
     @contextmanager
     def of(
         cls, dlq: DeadLetterQueue, named: Sequence[DeadLetteredMessage], file: Path, *, content_type: str | None = None
     ) -> Iterator[Self]:
-        """Check that ``file`` can replace a dead-lettered event's payload, and yield the planned `Replacement`.
-
-        ``named`` holds the dead-lettered messages that match the ID that the operator gave. The file stays open until
-        the ``with`` block ends.
+        """Check that ``file`` can replace the payload of the ``named`` messages' event, and keep it open for the block.
 
         Raises:
             InvalidSetting: The payload cannot be replaced.
         """
-        messages = checks.messages_of_one_event(named)
-        old = checks.checked_event(dlq, messages[0])
-        checks.check_file(dlq, file, old)
+        messages = _messages_of_one_event(named)
+        old = _checked_event(dlq, messages[0])
+        _check_file(dlq, file, old)
         writer = PayloadWriter(
             dlq.objects,
             bucket=dlq.settings.bucket,
@@ -190,14 +220,54 @@ class Replacement:
             new_type = content_type or _content_type(dlq, old, file, source)
             replacement = cls(dlq, messages, source, old=old, content_type=new_type, writer=writer)
             if not content_type and not replacement.is_received:
-                replacement.warnings += charset_warnings(source, new_type)
+                replacement.warnings += _charset_warnings(source, new_type)
             yield replacement
 
     def _is_received(self, now: float) -> bool:
         has_file = self.row.event_fingerprint == self.new.fingerprint
-        if self.row.last_code in {ERASED, SKIPPED} or not has_file:
+        if self.row.is_given_up or not has_file:
             return False
-        return self.row.state == "COMPLETED" or (self.message.replaced and checks.is_in_the_queue(self.row, now))
+        return self.row.is_completed or (self.message.replaced and _is_in_the_queue(self.row, now))
+
+    def document(self) -> dict[str, Any]:
+        event = self.new
+        return {
+            "sqsMessageId": self.message.id,
+            "messageId": event.message_id,
+            "tenantId": event.tenant_id,
+            "eventType": event.event_type,
+            "committedItems": committed_items(self.row),
+            "payloadBytes": event.payload.content_length,
+            "contentType": event.payload.content_type,
+            "warnings": self.warnings,
+        }
+
+    def consequences(self) -> Iterator[str]:
+        """Yield sentences that say what `run` would do."""
+        if self.is_received:
+            yield "The consumer has already received this file, so only the old message would be deleted."
+            return
+        if self.row.event_fingerprint == self.new.fingerprint:
+            yield "The file has the content that the inbox expects for this event."
+        elif items := committed_items(self.row):
+            yield (
+                f"The load resumes if the new file begins with the same {counted(items, 'item')}. Only the consumer "
+                "can check that; if they differ, it writes nothing and dead-letters the event again."
+            )
+            yield "Data that apply() takes from outside its items, such as a document's header, is not compared."
+        if self.is_dropped:
+            yield (
+                "Your handler reads the new file, but message.payload still names the dropped one, which is not "
+                "changed."
+            )
+        elif isinstance(self.old.payload, Inline):
+            export = suggest("dlq export", self.message.id, "FOLDER")
+            yield f"The old payload is deleted with its message. To keep it, run `{export}` first."
+        else:
+            yield "The old object stays in S3 until it expires. From now on, the event uses the new file."
+        if self.message.delivery.sequence_number is not None:
+            yield "The event is processed after the messages already queued in its group."
+            yield OVERTAKES_DEAD_LETTERS
 
     def run(self, *, settle_seconds: float, on_step: Callable[[str], object] = lambda _: None) -> Result:
         """Replace the file, and wait up to ``settle_seconds`` for the outcome.
@@ -226,21 +296,14 @@ class Replacement:
     # --- The new payload --------------------------------------------------------------------------------------------
 
     def _inline(self, content_type: str) -> Inline | None:
-        """Return the new file as an inline payload, or None if the file must go to S3.
-
-        The file is inline only if it fits and the old payload was inline too, so that sensitive data stays in S3.
-        """
+        """Inline the new file only if it fits, and the old one was inline too, so that sensitive data stays in S3."""
         if not isinstance(self.old.payload, Inline):
             return None
         text = json_text(self._source, content_type, min(SMALL_BYTES, self._queue.max_message_bytes // 4))
         return None if text is None else Inline(content_type=content_type, body=text)
 
     def _generation(self) -> int:
-        """Return the generation number for the replacement file's S3 key.
-
-        The generation is the key's numeric suffix, such as ``.2``. The number is higher than the old payload's, so even
-        an identical file gets a new key. That matters because the object under the old key may be damaged.
-        """
+        """Return a higher key suffix than the old payload's, whose object may be damaged even for the same file."""
         claim = self.message.claim
         parts = None if claim is None else object_keys.parse_object_key(claim.key)
         return max(_DERIVED_GENERATION, parts.generation if parts else 0) + 1
@@ -289,8 +352,8 @@ class Replacement:
 
     def _send(self, new: Envelope, row: InboxRow) -> str:
         dlq = self._dlq
-        delivery = with_envelope(self.message.delivery, self.old, new, bucket=self._writer.bucket)
-        message = outgoing(delivery, self._queue, reason=self.message.reason, token=row.owner, now=dlq.runtime.now())
+        delivery = _with_envelope(self.message.delivery, self.old, new, bucket=self._writer.bucket)
+        message = _outgoing(delivery, self._queue, reason=self.message.reason, token=row.token, now=dlq.runtime.now())
         with _step("The file is replaced, but its message was not sent", needs="sqs:SendMessage on the queue"):
             (result,) = send_all(dlq.queue, self._queue.url, [message], retry=_RETRY, runtime=dlq.runtime)
             if result.sqs_message_id is None:
@@ -298,11 +361,7 @@ class Replacement:
         return result.sqs_message_id
 
     def _delete_old_messages(self) -> list[str]:
-        """Delete the dead-lettered messages with the event's previous payload, and return the IDs of any that remain.
-
-        The messages were released after they were first read, so that they didn't have to stay hidden while the new
-        file was uploaded to S3. This method therefore receives them again to delete them.
-        """
+        """Receive the old messages again, as they weren't held during the upload. Return the IDs of any that remain."""
         old = {message.id for message in self._messages}
         deleted: set[str] = set()
         refused: set[str] = set()
@@ -313,7 +372,9 @@ class Replacement:
                 refused.update(source.remove(found))
                 deleted.update(delivery.sqs_message_id for delivery in found)
 
-        self._dlq.sample(visit=delete, keep=lambda _: False)
+        replace(self._dlq, observer=Observer()).sample(
+            visit=delete, keep=lambda _: False
+        )  # `run` reports its own steps
         return sorted((old - deleted) | refused)
 
     def _outcome(self, last_seen: InboxRow, sqs_message_id: str) -> tuple[Outcome, InboxRow]:
@@ -322,12 +383,12 @@ class Replacement:
         row = rows.get(self.row.key, last_seen)
         if row.event_fingerprint != self.new.fingerprint:
             return "overtaken", row
-        if row.state == "COMPLETED":
-            return _GIVEN_UP.get(row.last_code, "completed"), row
+        if row.is_completed:
+            return _GIVEN_UP.get(row.status, "completed"), row
         if rejection_key in rows:
             return "dead-lettered", rows[rejection_key]
-        if row.sqs_message_id == sqs_message_id and not awaits_replacement(row):
-            if row.state == "DEAD_LETTERED":
+        if row.sqs_message_id == sqs_message_id and not row.awaits_replacement:
+            if row.was_dead_lettered:
                 return "dead-lettered", row
             if has_failed_since(Baseline(items=self.row.position.items), row):  # a replacement resets the attempts
                 return "retrying", row
@@ -363,3 +424,244 @@ def _step(problem: str, *, needs: str) -> Iterator[None]:
         if fix := key_fix(error):
             raise Unfinished(f"{problem}: {cause}. Fix: {fix}. Then run the same command again") from None
         raise Unfinished(f"{problem}: {cause}. Fix: run the same command again. It needs {needs}") from None
+
+
+# --- The new message, with the old one's metadata --------------------------------------------------------------------
+
+
+def content_type_for(name: str, old_type: str) -> str:
+    """Return the event's old media type, unless the new file's name shows that the format has changed."""
+    implied = media_type_of(name)
+    old_format = old_type.partition(";")[0].strip().lower()
+    if implied in {old_format, UNKNOWN_TYPE, "text/plain"} or not has_extension(old_format):
+        return old_type
+    return implied
+
+
+def _note_for(delivery: Delivery, old: Envelope, *, bucket: str) -> dict[str, Any]:
+    """Return the value of the new message's `REPLACEMENT` field, which records where the original payload is in S3.
+
+    The location is recorded for an uploaded file, and for any object outside the consumer's ``bucket``. If the payload
+    was already replaced once, the value is copied from the old message, so the location isn't lost.
+    """
+    if isinstance(old.payload, PinnedClaim):
+        return payload_document(old.payload)
+    if not isinstance(old.payload, Inline) and old.payload.bucket != bucket:
+        return {ORIGINAL: {"bucket": old.payload.bucket, "key": old.payload.key}}
+    return dict(delivery.replacement_note or {})
+
+
+def _with_envelope(delivery: Delivery, old: Envelope, new: Envelope, *, bucket: str) -> Delivery:
+    """Give a message the body ``new``, always in this library's format. Its handler sees the same attributes."""
+    document = to_document(new) | {REPLACEMENT: _note_for(delivery, old, bucket=bucket)}
+    handlers_attributes = attributes_of(delivery, old)
+    if handlers_attributes is not None:
+        document |= kept_fields(handlers_attributes)
+    attributes = {name: value for name, value in delivery.attributes.items() if name not in _OF_POINTERS}
+    return replace(delivery, body=dump(document), attributes=attributes)
+
+
+def _outgoing(delivery: Delivery, queue: Queue, *, reason: str, token: str, now: float) -> OutgoingMessage:
+    """Return the message to send. ``token`` must be unique, or FIFO deduplication would discard it."""
+    unique = hashlib.sha256(token.encode()).hexdigest()
+    copy = redriven_copy(
+        delivery, reason=reason, run=unique[:12], now=now, fifo=queue.fifo, max_bytes=queue.max_message_bytes
+    )
+    return replace(copy, deduplication_id=unique if queue.fifo else None)
+
+
+# --- What prevents a replacement -------------------------------------------------------------------------------------
+
+
+def _cannot(problem: str, fix: str) -> InvalidSetting:
+    return InvalidSetting(f"The file cannot be replaced: {problem}. Fix: {fix}")
+
+
+def _messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
+    """Return the dead-lettered messages that ``dlq replace`` will replace. The first one supplies the metadata.
+
+    A message that was rejected with `Conflict` is left out, because it may be a different event with the same ID.
+    """
+    if len({message.inbox_key or message.id for message in named}) > 1:
+        choices = ", ".join(f"{message.id} (tenant {message.tenant_id}, {message.reason})" for message in named)
+        raise _cannot(f"{len(named)} messages of different events have this ID", f"name one of these: {choices}")
+    own = [message for message in named if message.origin == "own"]
+    if not own:
+        raise _cannot(
+            "the message may not be from this consumer's queue",
+            "choose its consumer with --consumer, or redrive it with --to, and replace the file if it fails again",
+        )
+    accepted = [message for message in own if message.replaced or not message.is_conflict]
+    if not accepted:
+        raise _cannot(
+            "the message was rejected because the inbox already has other content under its ID",
+            "name the event's own dead-lettered message. If that was deleted, the original event must be sent again: "
+            f"{how_to_finish(own[0].row)}. If it is dead-lettered, run this command again",
+        )
+    return sorted(accepted, key=lambda message: (message.replaced, -message.dead_lettered_at))
+
+
+def _checked_event(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Envelope:
+    """Return a dead-lettered message's event, or raise `InvalidSetting` if replacing the event's file can't help."""
+    if dlq.ingest is not None:
+        raise _cannot("an ingest has notifications, not payloads", "upload the corrected object to its bucket")
+    refusal = message.refusal
+    if isinstance(refusal, Stale) and message.row is None:
+        raise _cannot(
+            "the event is so old that the inbox no longer knows whether it was processed",
+            f"check which of its data is in your tables, and send the rest as a new event, {ONLY_HERE}",
+        )
+    if refusal is not None and not isinstance(refusal, Stale):
+        raise _cannot(
+            f"the consumer rejects the message whatever its file is ({refusal.code}: {refusal})",
+            "change the consumer's settings and redrive it, or correct the producer",
+        )
+    event = message.envelope
+    if event is None:
+        raise _cannot(
+            "SQS moved the message before the consumer recorded which event it is",
+            "redrive it, and replace the file if it is dead-lettered again",
+        )
+    if is_webhook_delivery(event.message_id, event.idempotency_key, event.domain_ref):
+        raise _cannot(
+            "it is the delivery to one webhook endpoint, and the others have received the original",
+            "publish a new event with the correction, which every endpoint will receive",
+        )
+    if dlq.settings.payload_access == "none" and dropped_original(message.delivery, event, dlq.settings):
+        raise _cannot(
+            "this consumer opens no payloads, so its handler would still read the dropped file",
+            "drop the corrected file as a new event, and delete this message. Any other consumer of those files "
+            "will load it too",
+        )
+    return event
+
+
+def _is_in_the_queue(row: InboxRow, now: float) -> bool:
+    """Return whether a row's message is still queued. After the longest visibility timeout, SQS must have moved it."""
+    return not row.was_dead_lettered and not row.is_stuck(now, after_seconds=SQS_MAX_VISIBILITY_SECONDS)
+
+
+def _check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now: float) -> None:
+    """Raise an error unless the event's file can be replaced.
+
+    The event must be unfinished, and no consumer may be processing it. If it's partly loaded, the load must be able to
+    compare the new file with the items that it has committed.
+    """
+    if error := row.version_error:
+        raise error
+    if row.status is Status.ERASED:
+        raise _cannot("the event was erased", f"delete the message with `{suggest('dlq delete', id=message.id)}`")
+    if row.status is Status.SKIPPED:
+        raise _cannot(
+            "the event was skipped",
+            f"reopen it with `{suggest('inbox rerun --id ID')}`, and replace the file once it is dead-lettered",
+        )
+    if row.is_completed:
+        raise _cannot(
+            "the event is already completed",
+            f"remove the message with `{suggest('dlq redrive', id=message.id)}`. Sending the file as a new event "
+            "would process it again",
+        )
+    if row.lease_until > now or (message.replaced and _is_in_the_queue(row, now)):
+        raise _cannot("the event is being processed", "wait until it is completed or dead-lettered again")
+    position = row.position
+    is_same_type = message.envelope is not None and message.envelope.payload.content_type == new.payload.content_type
+    if position.loops and not is_of_load(position) and not (is_same_type and new.fingerprint == row.event_fingerprint):
+        raise _cannot(
+            f"its committed items ({position.items:,}) were loaded with tx.resumable(), which can only continue with "
+            "the same content type and the SHA-256 that was published",
+            "deploy the previous handler with claim-check-sqs 0.21 and redrive, or send only the items after the "
+            f"first {position.items:,} as a new event, {ONLY_HERE}; the whole file would load these twice. "
+            f"{ITEMS_ARE_NOT_ROWS}",
+        )
+
+
+def _check_file(dlq: DeadLetterQueue, file: Path, old: Envelope) -> None:
+    """Check the new file's type and size before reading it."""
+    if not file.is_file():
+        raise _cannot("the new one is a pipe or a device, which can be read only once", "save it to a file first")
+    size = file.stat().st_size
+    if not size and old.payload.content_length:
+        raise _cannot(
+            "the new one is empty, and would complete the event without its data",
+            "pass the whole corrected file, or discard the event with `claim-check dlq delete`",
+        )
+    limit = dlq.settings.max_payload_bytes
+    if size > limit:
+        raise _cannot(
+            f"the new one has {size:,} bytes, and the consumer accepts up to {limit:,}",
+            "raise max_payload and deploy. Don't split the file, because its first part would complete the event",
+        )
+
+
+def _check_accepted(dlq: DeadLetterQueue, delivery: Delivery, new: Envelope) -> None:
+    """Check that the consumer would accept the new message, and has IAM permission to read its payload."""
+    try:
+        check_content_type(new.payload.content_type, dlq.settings)
+    except UnsupportedContentType as error:
+        raise _cannot(f"its type is {new.payload.content_type} ({error})", "pass --content-type") from None
+    if refusal := read(delivery, dlq.settings, dlq.runtime).error:
+        raise _cannot(f"the consumer would reject the new message ({refusal})", "change its settings, and deploy")
+    if isinstance(new.payload, Claim) and dlq.role.may_read(new.payload) is False:
+        raise _cannot(
+            f"the consumer's role may not read this event's payloads in {new.payload.bucket}",
+            "allow it s3:GetObject there, for example with the bucket's grant_read",
+        )
+
+
+# --- Warnings, which don't stop it, because the operator may intend the change ---------------------------------------
+
+
+def _warnings_for(dlq: DeadLetterQueue, message: DeadLetteredMessage, old: Envelope, new: Envelope) -> Iterator[str]:
+    """Yield the warnings that the operator should see before the file is replaced."""
+    if message.row is None and RedrivePlanner(dlq).may_have_lost_row(message):
+        yield f"Check your tables for this event first: {MAY_BE_REPEATED}."
+    old_size = old.payload.content_length
+    new_size = new.payload.content_length
+    if new_size < _USUAL_SHARE * old_size:
+        yield (
+            f"The new file is much smaller than the old one: {format_size(new_size)} instead of "
+            f"{format_size(old_size)}. It must be the whole file. Once the event is completed, missing items cannot be "
+            "added to it."
+        )
+    dropped = dropped_original(message.delivery, old, dlq.settings)
+    if dropped is not None and (text := _newer_upload(dlq, dropped, old)):
+        yield text
+    if not dlq.settings.keep_messages and _note_for(message.delivery, old, bucket=dlq.settings.bucket):
+        yield (
+            "This consumer has keep_messages=False, so `find` and `erase` will no longer know the sender's original "
+            f"object. `{suggest('dlq show ID --reveal')}` prints its key until you replace the file."
+        )
+
+
+def _charset_warnings(source: PayloadSource, inherited_type: str) -> Iterator[str]:
+    """Warn if the old file's charset may garble the new file. Don't relabel it: other text can be valid UTF-8 too."""
+    charset = charset_of(inherited_type)
+    encoding = declared_decoding(inherited_type).encoding
+    if encoding != "utf-8" and _looks_like_unmarked_utf8(source, rather_than=encoding):
+        yield (
+            f"The new file looks like UTF-8, but keeps the old file's charset, {charset}. If you saved it as UTF-8, "
+            f'add --content-type "{inherited_type.partition(";")[0]}; charset=utf-8", or its text will be garbled.'
+        )
+
+
+def _looks_like_unmarked_utf8(source: PayloadSource, *, rather_than: str) -> bool:
+    """Return whether a file is UTF-8 that another encoding would misread. A byte order mark overrides a charset."""
+    pieces = (source.read_at(position, CHUNK_BYTES) for position in range(0, source.content_length, CHUNK_BYTES))
+    try:
+        characters = sum(map(len, codecs.iterdecode(pieces, "utf-8")))
+    except UnicodeDecodeError:
+        return False
+    start = source.read_at(0, CHUNK_BYTES)
+    lacks_wide_characters = rather_than.startswith(("utf-16", "utf-32")) and b"\0" not in start
+    return (characters < source.content_length or lacks_wide_characters) and not start.startswith(codecs.BOM_UTF8)
+
+
+def _newer_upload(dlq: DeadLetterQueue, dropped: PinnedClaim, old: Envelope) -> str | None:
+    try:
+        current = current_upload(dlq, dropped)
+    except ConsumeError:
+        return f"The drop bucket could not be checked for a newer upload with the same key. {_TWICE}"
+    if current is None or current.event.idempotency_key == old.idempotency_key:
+        return None
+    return f"A {described(current)}. {_TWICE}"

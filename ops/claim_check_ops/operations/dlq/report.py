@@ -1,25 +1,33 @@
-"""The report of a redrive, including whether each redriven message then completed or failed again."""
+"""The report of a redrive: it has each message that was read once, and each copy's outcome."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 
+from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ErrorCode
-from claim_check.inbox import is_paused
-from claim_check.inbox.rows import is_waiting, is_withdrawn
+from claim_check.inbox import InboxReader, InboxRow, Status
 from claim_check.messages.delivery import is_fifo
-from claim_check_ops.operations.dlq.order import Place, overtaking
+from claim_check_ops.operations.dlq.order import Place, can_lose_order, overtaking, unread_places
+from claim_check_ops.operations.dlq.queue import (
+    AT_LIMIT,
+    ArchiveSource,
+    DeadLetterQueue,
+    Source,
+    backlog_of,
+    is_at_limit,
+    without_body,
+)
+from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Verb, other_queues_left_out
 from claim_check_ops.operations.events.attempts import Baseline, CrashWatch, has_failed_since
-from claim_check_ops.operations.events.lookup import is_given_up
-from claim_check_ops.shell import terminal
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxReader, InboxRow
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
+from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import camel_case, counted, format_duration, format_size
 
 Outcome = Literal["open", "completed", "failed"]
 
@@ -54,6 +62,7 @@ class Moved:
     final: bool = False
     paused: bool = False
     has_waited: bool = False
+    is_given_up: bool = False
     checked_at: float = float("-inf")
     baseline: Baseline = field(default_factory=Baseline)
     crash_watch: CrashWatch = field(default_factory=CrashWatch)
@@ -70,40 +79,34 @@ class Moved:
         self.checked_at = now
         if row is None:
             return
-        if is_withdrawn(row):  # the copy is no longer rejected, but its handler may not have run
-            self.outcome = "open"
-            self.code = None
+        if row.status is Status.WITHDRAWN:  # the copy is no longer rejected, but its handler may not have run
+            self._record("open")
             return
-        self.paused = is_paused(row) and row.sqs_message_id == self.copy_sqs_message_id
-        self.has_waited |= is_waiting(row) and row.sqs_message_id == self.copy_sqs_message_id
-        if is_given_up(row):
-            self.outcome = "failed"
-            self.code = row.last_code
-            self.final = True
-        elif row.state == "COMPLETED":  # by this copy, or by another delivery of the event
-            self.outcome = "completed"
-            self.code = None
-            self.final = True
-        elif row.sqs_message_id != self.copy_sqs_message_id:
+        is_of_copy = row.sqs_message_id == self.copy_sqs_message_id
+        self.paused = row.status is Status.PAUSED and is_of_copy
+        self.has_waited |= row.status is Status.WAITING and is_of_copy
+        self.is_given_up = row.is_given_up
+        if self.is_given_up:
+            self._record("failed", row.display.code, final=True)
+        elif row.is_completed:  # by this copy, or by another delivery of the event
+            self._record("completed", final=True)
+        elif not is_of_copy:
             return
-        elif row.state in {"DEAD_LETTERED", "DEAD_LETTERING"}:
-            self.outcome = "failed"
-            self.code = row.last_code
-            self.final = row.state == "DEAD_LETTERED"
-        elif has_failed_since(self.baseline, row):
-            self.outcome = "failed"
-            self.code = row.last_code
+        elif row.was_dead_lettered or row.status is Status.DEAD_LETTERING or has_failed_since(self.baseline, row):
+            self._record("failed", row.display.code, final=row.was_dead_lettered)
         elif self.crash_watch.has_failed_again(self.baseline, row, now=now):
-            self.outcome = "failed"
-            self.code = row.last_code or ErrorCode.HANDLER_CRASHED
+            self._record("failed", row.display.code or ErrorCode.HANDLER_CRASHED)
         else:
-            self.outcome = "open"
-            self.code = None
+            self._record("open")
+
+    def _record(self, outcome: Outcome, code: str | None = None, *, final: bool = False) -> None:
+        self.outcome = outcome
+        self.code = code
+        self.final |= final
 
     def document(self) -> dict[str, Any]:
-        """Return the message's entry in `Report.document`."""
-        internal = {"baseline", "crash_watch", "has_waited", "checked_at"}
-        return terminal.camel_case({name: value for name, value in asdict(self).items() if name not in internal})
+        internal = {"baseline", "crash_watch", "has_waited", "is_given_up", "checked_at"}
+        return camel_case({name: value for name, value in asdict(self).items() if name not in internal})
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,12 +130,12 @@ class Report:
         unseen: The approximate number of messages that couldn't be received, because they wait behind others in their
             FIFO groups, or another process holds them.
         at_limit: Whether reading ended at SQS's limit for in-flight messages.
-        other_queues: The number of messages that were skipped because they came from another source queue, keyed by
-            that queue's name.
+        other_queues: The number of messages that were skipped, by their source queue.
         seconds: The time between sending the first and the last message.
         leaves_work_undone: Whether the caller knows of other work that is left undone.
         canary_lost_place: Whether an unfinished canary has left its place in a FIFO group. See ``stopped``.
         places: The FIFO messages that were read, selected or not, in queue order, followed by the unread ones.
+        unmatched_ids: The values of ``--id`` that selected nothing.
     """
 
     run: str
@@ -154,6 +157,7 @@ class Report:
     leaves_work_undone: bool = False
     canary_lost_place: bool = False
     places: list[Place] = field(default_factory=list)
+    unmatched_ids: list[str] = field(default_factory=list)
 
     @property
     def succeeded(self) -> bool:
@@ -176,12 +180,10 @@ class Report:
 
     @property
     def payload_bytes(self) -> int:
-        """The total payload size of the redriven messages."""
         return sum(copy.payload_bytes for copy in self.moved)
 
     @property
     def failed(self) -> list[Moved]:
-        """The redriven messages that failed again in the consumer."""
         return [copy for copy in self.moved if copy.outcome == "failed"]
 
     def out_of_order(self) -> list[str]:
@@ -204,7 +206,6 @@ class Report:
             copy.update(rows.get(copy.inbox_key), monotonic())
 
     def document(self) -> dict[str, Any]:
-        """Return the report in the form that ``--json`` prints: a JSON-serializable dict with camelCase keys."""
         return {
             "run": self.run,
             "succeeded": self.succeeded,
@@ -231,3 +232,178 @@ class Report:
             "outOfOrder": self.out_of_order(),
             "outcomes": self.outcomes(),
         }
+
+
+class Accounts:
+    """Fills in a redrive's report. A message can be read twice: from the archive, and then from the queue."""
+
+    def __init__(self, dlq: DeadLetterQueue, report: Report, selection: Selection, *, now: float) -> None:
+        self._dlq = dlq
+        self._report = report
+        self._selection = selection
+        self._now = now
+        self._copies: dict[str, Moved] = {}
+        self._handled: set[str] = set()
+        self._archived: set[str] = set()
+        self._left_in_both = 0
+        self._left_earlier = 0
+        self._not_deleted_earlier: set[str] = set()
+        self._not_received = 0
+        self._source: Source
+
+    def begin_source(self, source: Source) -> None:
+        self._source = source
+        self._not_deleted_earlier = set(self._report.not_deleted)
+        self._left_earlier = self._left()
+        self._not_received = self._dlq.count_at_start(source)
+
+    def end_source(self) -> None:
+        """Report the messages that the source didn't return.
+
+        SQS keeps counting deleted messages for up to a minute, so a message is unseen only if both the count before and
+        the count after show it. Arrivals explain neither count, because SQS may not have counted them yet.
+        """
+        backlog = backlog_of(self._source)
+        missed = max(self._not_received, backlog.missed)
+        left = max(0, self._left() - self._left_earlier - backlog.newer)
+        unexplained = self._dlq.count(self._source) - left
+        self._report.at_limit = is_at_limit(self._source)
+        is_in_doubt = self._report.at_limit or (backlog.has_arrivals and backlog.may_conceal_one)
+        self._report.unseen += max(int(is_in_doubt), min(missed, unexplained))
+
+    def end_run(self) -> None:
+        """Report the dead letters that weren't read, but that the sent messages may have overtaken."""
+        if self._report.moved and self._report.places and self._dlq.ingest is None:
+            self._report.places += unread_places(self._dlq, self._report.places)
+
+    def select(self, messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
+        """Return the received messages that the redrive has to act on, and report the others."""
+        self._not_received -= len(messages)
+        return list(filter(self._is_selected, messages))
+
+    def is_handled(self, message: DeadLetteredMessage) -> bool:
+        """Return whether a message was already sent or found obsolete, so that it only has to be deleted."""
+        return message.id in self._handled
+
+    def note_sent(self, copies: Sequence[Moved]) -> None:
+        """Record the copies that SQS has confirmed."""
+        self._handled.update(copy.sqs_message_id for copy in copies)
+        self._copies |= {copy.copy_sqs_message_id: copy for copy in copies}
+        self._report.moved += copies
+
+    def note_obsolete(self, messages: Sequence[DeadLetteredMessage]) -> None:
+        """Record the messages that weren't needed, after `note_deletion` for them."""
+        self._handled.update(message.id for message in messages)
+        self._report.completed += [message.id for message in messages if message.id not in self._report.not_deleted]
+
+    def note_stayed(self, message: DeadLetteredMessage, code: str, text: str) -> None:
+        self._report.stayed.append(Stayed(without_body(message), code, text))
+
+    def note_deletion(self, messages: Sequence[DeadLetteredMessage], *, refused: Collection[str]) -> None:
+        """Record an attempt to delete messages. One that's left in an earlier source stays in the report."""
+        others = self._report.not_deleted - {message.id for message in messages}
+        self._report.not_deleted = others.union(refused, self._not_deleted_earlier)
+
+    def _left(self) -> int:
+        """Return the number of messages that were read but remain in their source."""
+        report = self._report
+        skipped = report.not_selected.total() + report.other_queues.total() + self._left_in_both
+        return len(report.stayed) + len(report.not_deleted) + skipped
+
+    def _is_selected(self, message: DeadLetteredMessage) -> bool:
+        copy = self._copies.get(original_message_id(message.delivery))
+        if copy is not None:
+            copy.outcome = "failed"
+            copy.code = message.reason
+            copy.final = True
+            self._report.came_back += 1
+            self.note_stayed(message, CAME_BACK, "its copy was dead-lettered again")
+            return False
+        if self.is_handled(message):  # it was also in the archive, or couldn't be deleted
+            return True
+        if message.source == ArchiveSource.name:
+            self._archived.add(message.id)
+        elif message.id in self._archived:  # it was left in the archive, and is already in the report
+            self._left_in_both += 1
+            return False
+        return self._passes_filters(message)
+
+    def _passes_filters(self, message: DeadLetteredMessage) -> bool:
+        if message.origin == "other":
+            self._report.other_queues[message.source_queue or "-"] += 1
+            return False
+        if can_lose_order(self._dlq):
+            self._report.places.append(Place.of(message, retry_for=self._dlq.settings.retry_for_seconds))
+        if not self._selection.matches(message, now=self._now):
+            self._report.not_selected[message.kind] += 1
+            return False
+        if backlog_of(self._source).is_newer(message.delivery) and not self._selection.ids:
+            self.note_stayed(message, ARRIVED_MEANWHILE, "it was dead-lettered after this redrive began")
+            return False
+        return True
+
+
+# --- The report in words ---------------------------------------------------------------------------------------------
+
+
+def by_cause(stayed: Sequence[Stayed]) -> list[list[Stayed]]:
+    """Group the messages that weren't sent by their code and explanation, largest group first."""
+    groups: dict[tuple[str, str], list[Stayed]] = {}
+    for entry in stayed:
+        groups.setdefault((entry.code, without_values(entry.text)), []).append(entry)
+    return sorted(groups.values(), key=len, reverse=True)
+
+
+def report_lines(report: Report, verb: Verb = "redrive") -> list[str]:
+    """Describe the results of a redrive in sentences."""
+    names = [copy.message_id or copy.sqs_message_id for copy in report.failed]
+    failed = [f"Failed again: {', '.join(names[:NAMES_SHOWN])}{', …' if names[NAMES_SHOWN:] else '.'}"] if names else []
+    return [*outcome_lines(report, verb), *failed, *attention_lines(report, verb)]
+
+
+def outcome_lines(report: Report, verb: Verb = "redrive") -> list[str]:
+    """Describe what a redrive has done."""
+    took = f" in {format_duration(report.seconds)}" if report.seconds >= 1 else ""
+    sent = f"{counted(len(report.moved), 'message')} ({format_size(report.payload_bytes)} of payload){took}"
+    lines = [f"{verb.capitalize()} {report.run} sent {sent if report.moved else 'no messages'}."]
+    if outcomes := report.outcomes():
+        names = {"open": "not known yet"}
+        counts = ", ".join(f"{number:,} {names.get(name, name)}" for name, number in outcomes.items())
+        lines.append(f"Outcome: {counts}.")
+    facts = {
+        f"saved in the inbox, so that `{suggest('inbox rerun')}` can process what was skipped": report.saved,
+        "deleted because the work is already completed": len(report.completed),
+        "read but not selected": report.not_selected.total(),
+    }
+    return lines + _counted_facts(facts)
+
+
+def attention_lines(report: Report, verb: Verb = "redrive") -> list[str]:
+    """Describe what a redrive has left undone, and what the operator should check."""
+    unhandled = "not found. Another operator may be reading the queue, or may have redriven or deleted messages"
+    facts = {
+        f"previewed but {'left in the dead-letter queue' if report.stopped else unhandled}": len(report.unhandled),
+        "sent but not deleted; run the command again to finish": len(report.not_deleted),
+        "left hidden until the visibility timeout ends": len(report.hidden),
+    }
+    lines = [*_counted_facts(facts), *_reordered_groups(report)]
+    if report.unseen:
+        why = AT_LIMIT if report.at_limit else f"{WHY_UNSEEN}. Run the command again"
+        lines.append(f"About {report.unseen:,} more could not be received: {why}.")
+    lines += other_queues_left_out(report.other_queues, verb)
+    if report.stopped is not None:
+        lines.append(f"Stopped: {report.stopped}.")
+    return lines
+
+
+def _counted_facts(facts: Mapping[str, int]) -> list[str]:
+    return [f"{counted(number, 'message was', 'messages were')} {text}." for text, number in facts.items() if number]
+
+
+def _reordered_groups(report: Report) -> Iterator[str]:
+    if ahead := set(report.out_of_order()):
+        groups = sorted({place.group or "-" for place in report.places if place.id in ahead})
+        yield (
+            f"Warning: {counted(len(ahead), 'message')} may be out of order, because an earlier event failed again, "
+            f"was sent later, or was not sent. Check {counted(len(groups), 'FIFO group')}: {', '.join(groups)}."
+        )

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
+from claim_check.messages.payload_kinds import Claim, UnverifiedClaim
 from claim_check_ops.shell import aws
-
-if TYPE_CHECKING:
-    from claim_check.messages.payload_kinds import Claim, UnverifiedClaim
 
 _KEYS_OF_OTHER_ACTIONS: Final = ("dynamodb:", "kms:", "s3:prefix")
 """Context keys that never apply to a read. For a denial, the simulator lists the keys of all the role's statements."""

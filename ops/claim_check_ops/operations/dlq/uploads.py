@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from claim_check.drops.file_rows import KnownFile, read_files
-from claim_check.drops.notifications import claim_of_stored, event_of, location_of
+from claim_check.drops.notifications import claim_of_stored
 from claim_check.drops.repeated_uploads import ABANDONED, NOT_CURRENT, why_not_replaced
-from claim_check.errors import AccessDenied, ErrorCode, Unavailable, UntrustedReference
-from claim_check.inbox.rows import is_abandoned_load, was_skipped
+from claim_check.errors import AccessDenied, ErrorCode, PermanentError, Unavailable, UntrustedReference
+from claim_check.messages.delivery import Delivery
+from claim_check.messages.dropped_files import dropped_file, event_of, location_of
+from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import PinnedClaim
-from claim_check_ops.operations.dlq.replacement_message import dropped_original
+from claim_check.settings import ConsumerSettings, OncePer
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.shell.suggestions import suggest
-
-if TYPE_CHECKING:
-    from claim_check.settings import ConsumerSettings, OncePer
-    from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 
 SUPERSEDED: Final = "Superseded"
 NEWER_UPLOAD: Final = "NewerUpload"
@@ -26,13 +25,10 @@ LOAD_GIVEN_UP: Final = "LoadGivenUp"
 
 
 class Verdict(NamedTuple):
-    """Whether to redrive an uploaded file's dead-lettered message, given the other uploads to the same S3 key.
-
-    If the action is ``send``, the redrive's other checks still apply.
+    """What to do with a file's message. If the action is ``send``, the redrive's other checks still apply.
 
     Attributes:
-        if_named: A warning that describes the consequence of sending the message. If it's set, the message is sent only
-            when the operator selects it with ``--id``.
+        if_named: If it's set, ``--id`` sends the message, with this warning.
     """
 
     action: Literal["send", "stay", "done"]
@@ -45,6 +41,16 @@ _SUPERSEDED: Final = Verdict("done", SUPERSEDED, "a newer upload has taken its p
 _TAKES_OVER: Final = Verdict("send", CONTINUES, "it takes the place of the unfinished file of its name")
 _ADDS_ROWS: Final = "adds the older file's rows to the newer one's"
 _STATE_IT: Final = 'pass once_per="upload" to load_from'
+
+
+def dropped_original(delivery: Delivery, old: Envelope, settings: ConsumerSettings) -> PinnedClaim | None:
+    """Return the claim for the ``load_from`` file that an event came from, even if it has been replaced since."""
+    if isinstance(old.payload, PinnedClaim):
+        return old.payload
+    try:
+        return dropped_file(delivery, old, settings.load_from)
+    except PermanentError:  # the consumer doesn't trust the file's location
+        return None
 
 
 def dropped_in(settings: ConsumerSettings, message: DeadLetteredMessage) -> PinnedClaim | None:
@@ -61,30 +67,19 @@ def once_per_of(settings: ConsumerSettings, message: DeadLetteredMessage) -> Onc
 
 
 def is_by_name(settings: ConsumerSettings, message: DeadLetteredMessage) -> bool:
-    """Return whether a message's file was uploaded to a ``load_from`` location that has ``once_per="name"``.
-
-    In such a location, all uploads to the same S3 key count as one event.
-    """
+    """Return whether a message's file is loaded ``once_per="name"``, so that all uploads to its key are one event."""
     return once_per_of(settings, message) == "name"
 
 
 def may_take_over(settings: ConsumerSettings, message: DeadLetteredMessage) -> bool:
-    """Return whether a message's uploaded file may become the payload of an existing event.
-
-    With ``once_per="name"``, all uploads to the same S3 key share one event and one inbox row, so one upload can take
-    the place of another. The row must also allow the change. For example, the row must not be completed.
-    """
+    """Return whether a message's file may take the place of an earlier upload that has the same name and row."""
     if message.row is None or not isinstance(message.claim, PinnedClaim):
         return False
     return is_by_name(settings, message) and why_not_replaced(message.row) is None
 
 
 def current_upload(dlq: DeadLetterQueue, dropped: PinnedClaim) -> KnownFile | None:
-    """Return the object that is now stored under an uploaded file's S3 key, or None if there is none.
-
-    Raises:
-        AccessDenied, Unavailable: The request to S3 failed.
-    """
+    """Return the object that is now stored under a file's key, if any. It raises if the request to S3 fails."""
     stored = dlq.objects.head(bucket=dropped.bucket, key=dropped.key, version_id=None, etag=None)
     if stored is None:
         return None
@@ -98,16 +93,13 @@ def described(newer: KnownFile) -> str:
     state = "exists"
     if newer.row is not None and newer.row.position.loops:
         state = "is partly loaded"
-    elif newer.row is not None and newer.row.state == "COMPLETED":
-        state = "was skipped" if was_skipped(newer.row) else "has been loaded"
+    elif newer.row is not None and newer.row.is_completed:
+        state = "was skipped" if newer.row.was_skipped else "has been loaded"
     return f"newer upload with the same key {state}, as event {newer.event.message_id}"
 
 
 def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | None:
-    """Decide whether to redrive an uploaded file's dead-lettered message, given the other uploads to the same S3 key.
-
-    Returns None if the other uploads make no difference, or if the message isn't about an uploaded file.
-    """
+    """Decide what the other uploads to a file's key mean for its redrive, or return None if they mean nothing."""
     dropped = dropped_in(dlq.settings, message)
     if dropped is None or message.origin != "own":
         return None
@@ -127,13 +119,9 @@ def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | 
 
 
 def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Verdict | None:
-    """Decide whether to redrive an uploaded file's message when its ``load_from`` location doesn't set ``once_per``.
+    """Decide for a location without ``once_per``, where a newer upload may be a correction or new data.
 
-    Without that setting, a newer upload to the same S3 key may be either a correction or new data. Redriving a file
-    that has been corrected would apply its rows twice. So if any of the newer upload has been loaded, the message stays
-    in the dead-letter queue by default. If none has, the message is sent with a warning.
-
-    Returns None if there is no newer upload.
+    Redriving a corrected file would apply its rows twice, so it stays once any of the newer one has been loaded.
     """
     if current is None or current.event.message_id == message.event_id:
         return None
@@ -158,11 +146,7 @@ def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Ver
 
 
 def _already_doubled(message: DeadLetteredMessage, newer: KnownFile) -> str:
-    """Return a phrase that warns the operator of records that may have been loaded twice, or "" if none can have been.
-
-    That can happen if the consumer has committed records from both the message's file and a newer upload to the same S3
-    key. The phrase ends in "and", so the caller must complete the sentence.
-    """
+    """Return a phrase that ends in "and" if both the file and a newer upload have committed items."""
     row = message.row
     if row is None or not row.position.items or not newer.has_committed or newer.event.message_id == message.event_id:
         return ""
@@ -182,7 +166,7 @@ def _by_name(message: DeadLetteredMessage, current: KnownFile | None, *, is_over
     if not isinstance(message.claim, PinnedClaim):  # its payload came from `dlq replace`
         return None
     if is_overwritten:
-        return _SUPERSEDED if row is not None and row.state == "COMPLETED" else _not_received()
+        return _SUPERSEDED if row is not None and row.is_completed else _not_received()
     if row is None or not message.is_conflict:
         return _if_abandoned(message)
     was_attempted = message.dead_lettered is not None and message.dead_lettered.attempts > 0
@@ -193,7 +177,7 @@ def _by_name(message: DeadLetteredMessage, current: KnownFile | None, *, is_over
 
 
 def _if_abandoned(message: DeadLetteredMessage) -> Verdict | None:
-    if message.row is None or not is_abandoned_load(message.row):
+    if message.row is None or not message.row.is_abandoned_load:
         return None
     return Verdict("stay", LOAD_GIVEN_UP, ABANDONED, if_named=ABANDONED)
 

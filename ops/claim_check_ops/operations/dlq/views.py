@@ -1,35 +1,29 @@
-"""Formats dead-lettered messages as JSON and as tables. Without ``--reveal``, object keys are shown as hashes."""
+"""Describes dead-lettered messages, as JSON and in words. Without ``--reveal``, object keys are shown as hashes."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, Literal
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, Literal
 
-from rich.filesize import decimal
-from rich.text import Text
-
-from claim_check.dead_letters.exported import ENVELOPE_FILE, MESSAGE_FILE, UNVERIFIED_PAYLOAD_FILE
+from claim_check.dead_letters.messages import original_message_id
 from claim_check.messages.envelope_codec import header
 from claim_check.messages.payload_kinds import compression_of
+from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.object_keys import key_hash
 from claim_check.spec.wire_format import COMPRESSED_ENVELOPE_VERSION
-from claim_check_ops.operations.dlq.queue import AT_LIMIT
+from claim_check_ops.operations.dlq.ingests import DeadLetteredNotification
+from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Sample
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.loads import committed_items
+from claim_check_ops.operations.events.originals import address_of, object_of_message
 from claim_check_ops.operations.events.row_views import row_document
-from claim_check_ops.shell import terminal
-from claim_check_ops.shell.terminal import counted, format_duration, iso
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from rich.table import Table
-
-    from claim_check_ops.operations.dlq.export import Export
-    from claim_check_ops.operations.dlq.queue import Sample
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.shell.running_command import running_command
+from claim_check_ops.shell.suggestions import suggest_aws
+from claim_check_ops.shell.text import counted, format_duration, format_size, iso
 
 Document = dict[str, Any]
 
@@ -41,6 +35,10 @@ WHY_UNSEEN: Final = (
 )
 
 NAMES_SHOWN: Final = 3
+
+_LOG_SECONDS: Final = 3600
+"""How long before a message was dead-lettered to start the search for its log entries."""
+
 
 Verb = Literal["redrive", "rerun"]
 
@@ -107,51 +105,25 @@ def message_document(
     }
 
 
-def messages_table(documents: Sequence[Document]) -> Table:
-    """Return a table with one row for each message."""
-    columns = {
-        "!ID": "sqsMessageId",
-        "event": "messageId",
-        "reason": "reason",
-        "tenant": "tenantId",
-        "type": "eventType",
-        ">attempts": "attempts",
-        ">payload": "payloadBytes",
-        ">age": "ageSeconds",
-        ">retention left": "redriveLeftDays",
-    }
-    if any(document["committedItems"] for document in documents):
-        columns[">committed items"] = "committedItems"
-    if any(document.get("files") for document in documents):
-        columns["!file"] = "file"
-        documents = [document | {"file": ", ".join(document["files"]) or None} for document in documents]
-    missing = {"redriveLeftDays": Text("payload missing", style="red")}
-    shown = (one | missing if one.get("payloadMissing") else one for one in documents)
-    return terminal.table(None, columns, ([_cell(key, one[key]) for key in columns.values()] for one in shown))
-
-
-def _cell(key: str, value: Any) -> object:
+def formatted(key: str, value: Any) -> Any:
     """Format a value for a table cell, using the unit that its key implies."""
-    if value is None or isinstance(value, Text):
+    if value is None:
         return value
     if key == "committedItems":
         return f"{value:,}"
     if key.endswith("Bytes"):
-        return decimal(value)
+        return format_size(value)
     if key.endswith("Seconds"):
         return format_duration(value)
     if key.endswith("Days"):
-        return Text(f"{value:.1f} d", style="red" if value < 1 else "")
+        return f"{value:.1f} d"
     return value
 
 
 def details(
     message: DeadLetteredMessage, *, now: float, retention_seconds: float, reveal: bool, deadline: float | None = None
 ) -> Document:
-    """Return all of a message's details as JSON.
-
-    The body is included only with ``reveal``, because it contains a payload or an object key.
-    """
+    """Return all of a message's details as JSON. Only ``reveal`` adds the body, with its payload or object key."""
     delivery = message.delivery
     return {
         **message_document(message, now=now, retention_seconds=retention_seconds, deadline=deadline),
@@ -176,13 +148,10 @@ def headline(message: DeadLetteredMessage) -> str:
     return ": ".join(filter(None, (message.reason, message.error)))
 
 
-def summary_table(
+def main_facts(
     message: DeadLetteredMessage, *, now: float, deadline: float | None, is_missing: bool = False
-) -> Table:
-    """Return a table of a message's main facts, without its payload or object key.
-
-    ``is_missing`` says whether the payload is missing from S3.
-    """
+) -> dict[str, object]:
+    """Return a message's main facts by label. ``is_missing`` says whether its payload is missing from S3."""
     envelope = message.envelope
     when = f"{iso(message.arrived_at)}, {format_duration(now - message.arrived_at)} ago"
     if message.arrived_at > message.dead_lettered_at:
@@ -206,24 +175,20 @@ def summary_table(
     }
     if message.refusal is not None and str(message.refusal) != message.error:
         facts["would be rejected"] = f"{message.refusal.code}: {message.refusal}"
-    return terminal.fields(facts)
+    return facts
 
 
 def _payload_in_words(message: DeadLetteredMessage, *, is_missing: bool) -> str | None:
     if message.envelope is None:
-        return decimal(message.payload_bytes) if message.payload_bytes else None
+        return format_size(message.payload_bytes) if message.payload_bytes else None
     where = "in S3" if message.claim else "in the message"
     if is_missing:
         where = "missing from S3"
-    return f"{decimal(message.payload_bytes)}, {message.envelope.payload.content_type}, {where}"
+    return f"{format_size(message.payload_bytes)}, {message.envelope.payload.content_type}, {where}"
 
 
-def details_table(document: Document) -> Table:
-    """Return a table with a readable label for each value of a document."""
-    return terminal.fields(dict(_labeled(document)))
-
-
-def _labeled(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, object]]:
+def labeled(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, object]]:
+    """Yield each value of a document with a readable label."""
     for name, value in document.items():
         if name in _FLAGS_IN_STATE:
             continue
@@ -235,13 +200,13 @@ def _labeled(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[st
         if name in _USERS_FIELDS and isinstance(value, Mapping):
             yield from ((f"{label}: {key}", str(item)) for key, item in value.items())
         elif isinstance(value, Mapping):
-            yield from _labeled(value, f"{label}: ")
+            yield from labeled(value, f"{label}: ")
         elif name == "state":
             yield label, _state_in_words(document)
         elif isinstance(value, bool):
             yield label, "yes" if value else "no"
         else:
-            yield label, _cell(name, value)
+            yield label, formatted(name, value)
 
 
 def _state_in_words(row: Mapping[str, Any]) -> str:
@@ -267,22 +232,31 @@ def _envelope(message: DeadLetteredMessage) -> Document | None:
     return {**fields, "payload": {"delivery": "claim" if claim else "inline", **shown}}
 
 
-def export_lines(message: DeadLetteredMessage, written: Export, folder: Path) -> Iterator[str]:
-    """Yield lines that list the files of an export, and show how to use them."""
-    files = ", ".join(filter(None, (MESSAGE_FILE, ENVELOPE_FILE, written.payload_file)))
-    if message.known_tenant is not None:
-        yield f"Exported {message.event_id or message.id} of tenant {message.known_tenant}."
-    yield f"Wrote {files} to {folder}. The message stays where it is."
-    if written.problem is not None:
-        yield f"The payload could not be saved, so you can't run a handler on this export. {written.problem}."
-        return
-    if written.payload_file == UNVERIFIED_PAYLOAD_FILE:
-        yield "The payload is not verified: its producer recorded no SHA-256."
-    yield "To run your handler on it:"
-    yield "    from claim_check.testing import run_exported"
-    yield f"    run_exported(handler, {str(folder)!r})"
-
-
 def days_left(end: float | None, now: float) -> float | None:
     """Return the days until ``end`` for a JSON document, or None if there is no end."""
     return None if end is None else round((end - now) / DAY_SECONDS, 3)
+
+
+def log_advice(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> tuple[str, str]:
+    """Return where to find the log entries of a message's last attempts, and the command for that, if there is one."""
+    logged_id = original_message_id(message.delivery)
+    if running_command().local:
+        return "Its errors and tracebacks are in the output of `claim-check local up`.", ""
+    if dlq.log_group is None:
+        return f"To see where it failed, search the consumer's log for {logged_id}.", ""
+    command = suggest_aws(
+        "aws logs filter-log-events --log-group-name {} --start-time {} "
+        "--filter-pattern {} --query 'events[].[message]' --output text",
+        dlq.log_group,
+        int(1000 * (message.dead_lettered_at - _LOG_SECONDS)),
+        json.dumps(logged_id),
+    )
+    return "To see where it failed, read its log entries:", command
+
+
+def files_of(settings: ConsumerSettings, message: DeadLetteredMessage) -> list[str]:
+    """Return the ``s3://bucket/key`` of each file that a message refers to. An S3 notification can have several."""
+    if isinstance(message, DeadLetteredNotification):
+        return [f"s3://{event.bucket}/{event.key.text}" for event in message.events]
+    address = address_of(settings, *object_of_message(message))
+    return [] if address is None else [address]

@@ -6,13 +6,10 @@ The state ``FAILED`` doesn't settle that, because the consumer also writes it wh
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.errors import WAITING, ErrorCode, WorkerStopped
-from claim_check.inbox.rows import PAUSED
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
+from claim_check.inbox import InboxRow, Status
 
 _RELEASES: Final = frozenset({ErrorCode.HANDLER_CRASHED, WorkerStopped.code})
 """Codes that are written without using an attempt: a message waits to run alone after a crash, or its worker stops."""
@@ -51,8 +48,8 @@ class CrashWatch:
 
     def has_failed_again(self, baseline: Baseline, row: InboxRow, *, now: float) -> bool:
         """Return whether a new lease has run out, or has already been followed by another. ``now`` is monotonic."""
-        self.had_crashed |= row.last_code == ErrorCode.HANDLER_CRASHED
-        if not self.had_crashed or row.state != "IN_PROGRESS":
+        self.had_crashed |= row.last_error is not None and row.last_error.code == ErrorCode.HANDLER_CRASHED
+        if not self.had_crashed or row.status is not Status.RUNNING:
             return False
         if row.lease_until != self._lease_until:
             seconds = row.lease_until - row.updated_at
@@ -64,6 +61,7 @@ class CrashWatch:
 
 def has_failed_since(baseline: Baseline, row: InboxRow) -> bool:
     """Whether a row awaits a retry after a new failure, other than an outage."""
-    if row.state != "FAILED" or row.last_code in {PAUSED, ErrorCode.UNAVAILABLE}:
+    code = None if row.last_error is None else row.last_error.code
+    if not row.awaits_retry or row.status is Status.PAUSED or code == ErrorCode.UNAVAILABLE:
         return False
-    return baseline.is_new_failure(row.last_code, attempts=row.attempts, items=row.position.items)
+    return baseline.is_new_failure(code, attempts=row.attempts, items=row.position.items)

@@ -8,12 +8,12 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from claim_check.aws.failures import key_fix
 from claim_check.consume.acceptance import read
 from claim_check.dead_letters.archive import UnreadableDelivery
-from claim_check.dead_letters.messages import DeadLetterReason, dead_letter_reason
+from claim_check.dead_letters.messages import DeadLetterReason, dead_letter_reason, original_message_id
 from claim_check.drops.file_rows import KnownFile, read_files
 from claim_check.drops.notifications import files_in
 from claim_check.errors import (
@@ -27,13 +27,16 @@ from claim_check.errors import (
 )
 from claim_check.foreign.reading import for_decoder
 from claim_check.foreign.records import recorded_translator, without_record
-from claim_check.inbox import is_paused, last_reason
-from claim_check.inbox.rows import PAUSED, REPLACING, WAITED_TOO_OFTEN, can_be_rerun, is_waiting, replaced_key
+from claim_check.inbox import InboxReader, InboxRow, Status
+from claim_check.inbox.rows import PAUSED, WAITED_TOO_OFTEN, replaced_key
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import PINNED_FINGERPRINT, Envelope
 from claim_check.messages.payload_kinds import Claim, ComparedClaim, Inline, UnverifiedClaim, required_etag
 from claim_check.payloads.decompression import holds_compressed, is_senders_gzip, payload_length, payload_sha256
-from claim_check.payloads.objects import StoredObject
+from claim_check.payloads.objects import ObjectStore, StoredObject
 from claim_check.publish.parallel import ParallelCalls
+from claim_check.runtime import Runtime
+from claim_check.settings import ConsumerSettings
 from claim_check.spec import object_keys, tables
 from claim_check.spec.wire_format import (
     ATTRIBUTE_EVENT_TYPE,
@@ -41,14 +44,6 @@ from claim_check.spec.wire_format import (
     ATTRIBUTE_TENANT_ID,
     ORIGINAL_MESSAGE_ID,
 )
-from claim_check_ops.operations.events.origin import Origin, Origins, source_queue_of
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxReader, InboxRow
-    from claim_check.messages.delivery import Delivery
-    from claim_check.payloads.objects import ObjectStore
-    from claim_check.runtime import Runtime
-    from claim_check.settings import ConsumerSettings
 
 UNTRACED: Final = "Untraced"
 """The reason shown for a message that SQS moved and that no inbox row describes, so its handler never started."""
@@ -82,6 +77,14 @@ _VALUE: Final = re.compile(rf"{QUOTED}|\S*\d\S*")
 _URL: Final = re.compile(r"[a-z][a-z0-9+.-]*://\S+", re.IGNORECASE)
 _PAYLOAD_KEY: Final = re.compile(re.escape(object_keys.PAYLOAD_PREFIX) + r"\S+")
 
+Origin = Literal["own", "unsure", "other"]
+"""Whether a message belongs to the selected consumer.
+
+- ``own``: It came from the consumer's queue.
+- ``unsure``: It can be selected, but may be another consumer's, so the inbox can't show whether its work is done.
+- ``other``: It came from another queue, and no command selects it.
+"""
+
 
 class Unreadable(PermanentError):
     """An archived message cannot be read."""
@@ -109,6 +112,40 @@ PayloadState = Literal[
 disabled or pending deletion. ``unknown`` means that S3 didn't respond. ``untrusted`` means that the consumer doesn't
 read from that location, so no request was made. ``-`` means that the message has no envelope.
 """
+
+
+def source_queue_of(delivery: Delivery) -> str | None:
+    """Return the name of the queue that a message came from, according to its consumer or SQS, or None."""
+    reason = dead_letter_reason(delivery)
+    if reason is not None:
+        return reason.source_queue or None
+    return (delivery.dead_letter_source or "").rpartition(":")[2] or None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origins:
+    """The source queues whose dead letters a command acts on, because queues can share a dead-letter queue.
+
+    Attributes:
+        own: The name of the consumer's queue, which is the default.
+        named: The queue that the operator selected instead, with ``--source-queue``.
+        all_named: Whether the default is every queue, because the dead-letter queue isn't the consumer's.
+    """
+
+    own: str
+    named: str | None = None
+    all_named: bool = False
+
+    def of(self, delivery: Delivery, row: InboxRow | None) -> Origin:
+        """Classify a message by its source queue. ``row`` is the consumer's inbox row for the message's event."""
+        source = source_queue_of(delivery)
+        if source is None and row is not None and row.sqs_message_id == original_message_id(delivery):
+            source = self.own
+        if self.named is not None and source != self.named:
+            return "other"
+        if source == self.own:
+            return "own"
+        return "unsure" if source in {None, self.named} or self.all_named else "other"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -178,7 +215,7 @@ class DeadLetteredMessage:
         if self.was_waiting:
             return WAITING
         if self.row is not None and not _is_of_other_event(self.row, self):
-            return COMPLETED if self.row.state == "COMPLETED" else last_reason(self.row)[0]
+            return COMPLETED if self.row.is_completed else self.row.failure.code
         if self.refusal is not None:
             return self.refusal.code
         is_invalid = self.envelope is None and not (self.by_decoder or self.of_files)
@@ -189,12 +226,17 @@ class DeadLetteredMessage:
         """The error message, or an empty string if it's unknown."""
         if self.was_waiting:
             return WAITED_TOO_OFTEN
-        if self.row is not None and self.dead_lettered is None and self.reason == PAUSED and is_paused(self.row):
+        if (
+            self.row is not None
+            and self.dead_lettered is None
+            and self.reason == PAUSED
+            and self.row.status is Status.PAUSED
+        ):
             return (
                 "the message reached its maximum receive count before the load finished; "
                 f"a redrive resumes after item {self.row.position.items}"
             )
-        if self.row is not None and self.row.last_code == self.reason:
+        if self.row is not None and self.row.display.code == self.reason:
             return redacted(self.row) or ""
         return "" if self.refusal is None else str(self.refusal)
 
@@ -247,7 +289,7 @@ class DeadLetteredMessage:
             return self.dead_lettered.attempts
         if self.row is None:
             return None
-        return self.row.attempts or self.row.attempts_spent
+        return self.row.attempts_made
 
     @property
     def known_tenant(self) -> str | None:
@@ -300,7 +342,7 @@ class DeadLetteredMessage:
         Deadlines need `dead_lettered_at` instead, because SQS can count a message's retention from that time.
         """
         row = self.row
-        if row is None or row.sqs_message_id != self.id or can_be_rerun(row) or row.owner.startswith(REPLACING):
+        if row is None or row.sqs_message_id != self.id or row.can_be_rerun or row.has_replaced_payload:
             return self.dead_lettered_at  # the row's last change wasn't a failed attempt at this message
         return max(self.dead_lettered_at, row.updated_at)
 
@@ -310,13 +352,7 @@ class DeadLetteredMessage:
         return row is not None and (row.sqs_message_id in self.ids or row.sqs_message_id == before_redrive)
 
     def expires_at(self, retention_seconds: float) -> float | None:
-        """Return the event's publication time plus ``retention_seconds``, in epoch seconds.
-
-        If the envelope has no publication time, the time when the SQS message was sent is used instead. If there is no
-        envelope, the result is None.
-
-        The result ignores the queue's own retention period, so SQS may delete the message sooner.
-        """
+        """Return when the event was published, or else sent, plus a retention. SQS may delete it sooner."""
         if self.envelope is None:
             return None
         published = self.envelope.published_at
@@ -378,11 +414,7 @@ class MessageInspector:
         return [replace(message, replaced=True) if message.id in replaced else message for message in messages]
 
     def _with_ids_of_files(self, messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
-        """Return the messages, with the event ID of each uploaded file taken from the file's inbox row.
-
-        A file's event ID is normally derived from its message. But the inbox row can have a different ID if the row was
-        written before ``once_per`` was set. Messages that aren't about uploaded files are returned unchanged.
-        """
+        """Take each uploaded file's event ID from its row, which has another if it predates ``once_per``."""
         events = {
             message.id: message.envelope
             for message in messages
@@ -412,7 +444,7 @@ class MessageInspector:
         if message.dead_lettered is not None:
             return False
         if row is not None:
-            return is_waiting(row) and not _is_of_other_event(row, message)
+            return row.status is Status.WAITING and not _is_of_other_event(row, message)
         return message.by_decoder and message.id in self._ids_of_waiting_messages()
 
     def _ids_of_waiting_messages(self) -> set[str]:
@@ -420,7 +452,7 @@ class MessageInspector:
         if self._runtime.monotonic() >= self._waiting_ids_expire_at:
             with suppress(ReadRefused, Unavailable):  # the messages can still be listed and redriven, as `UNTRACED`
                 rows = self._inbox.open_rows(self._settings.consumer, state="FAILED")
-                self._waiting_ids = {row.sqs_message_id for row in rows if is_waiting(row)}
+                self._waiting_ids = {row.sqs_message_id for row in rows if row.status is Status.WAITING}
             self._waiting_ids_expire_at = self._runtime.monotonic() + _WAITING_IDS_SECONDS
         return self._waiting_ids
 
@@ -545,7 +577,7 @@ def without_values(error: str) -> str:
 
 def redacted(row: InboxRow) -> str | None:
     """Return a row's last error message, without any object keys or URLs that a handler put in it."""
-    text = row.last_message
+    text = row.display.text
     if text is None:
         return None
     if row.payload_key:

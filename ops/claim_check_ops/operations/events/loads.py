@@ -1,21 +1,13 @@
-"""Text that the CLI and the console show about resumable loads.
-
-In a resumable load, the handler calls ``tx.load`` to write a payload's items to the database in several transactions.
-"""
+"""What the CLI and the console say about the items that a handler's ``tx.load`` has committed."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterable
+from typing import Final
 
 from claim_check.handler.progress import START_FILE_OVER, START_OVER
-from claim_check.inbox import is_paused
-from claim_check.inbox.rows import SKIPPED, awaits_replacement, is_of_file
+from claim_check.inbox import InboxRow
 from claim_check_ops.operations.events.republishing import ITEMS_ARE_NOT_ROWS, ONLY_HERE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from claim_check.inbox import InboxRow
 
 SENT_AGAIN: Final = "Sending or uploading the file again as a new event would load them twice."
 """A warning that follows a sentence about a load's committed items, to which "them" refers."""
@@ -38,16 +30,7 @@ _ONLY_THE_REST: Final = f"A new event must contain only the remaining items, and
 
 
 def shown_state(row: InboxRow) -> str:
-    """Return the state to display for a row, which can be more specific than the stored state.
-
-    A paused load is stored as ``FAILED``, and a skipped event as ``COMPLETED``. An event whose payload was replaced is
-    stored as ``DEAD_LETTERED`` until the new message arrives.
-    """
-    if row.state == "COMPLETED" and row.last_code == SKIPPED:
-        return "SKIPPED"
-    if awaits_replacement(row):
-        return "REPLACED"
-    return "PAUSED" if is_paused(row) else row.state
+    return row.display.label
 
 
 def committed_items(row: InboxRow | None) -> int | None:
@@ -58,11 +41,7 @@ def committed_items(row: InboxRow | None) -> int | None:
 def what_stays(
     rows: Iterable[InboxRow | None], *, replaceable: bool = True, by_name: bool = False, deleted: bool = False
 ) -> str:
-    """Return a warning that skipping or deleting a partly loaded event doesn't undo its database writes.
-
-    A resumable load commits a payload's items, such as CSV rows, in batches. The committed items stay in the user's
-    tables. Returns "" if none of the events in ``rows`` has committed any items.
-    """
+    """Return a warning that skipping or deleting events doesn't undo their committed items, if they have any."""
     loads = [row for row in rows if row is not None and row.position.items]
     items = {row.key: row.position.items for row in loads}
     if not items:
@@ -70,7 +49,7 @@ def what_stays(
     advice = LOADED_TWICE if replaceable else f"{SENT_AGAIN} {_ONLY_THE_REST}"
     if replaceable and by_name:
         advice = f"{UPLOAD_AGAIN} Once its message is deleted, another upload is dead-lettered for you to decide."
-    has_file = any(map(is_of_file, loads))
+    has_file = any(row.is_of_file for row in loads)
     if deleted:
         steps = START_FILE_OVER if has_file else START_OVER
         advice = f"{OTHER_NAME if by_name else SENT_AGAIN} To start over, {steps}."

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from itertools import islice, product
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from claim_check.inbox.rows import ERASED, SKIPPED, event_key, is_rejection, is_withdrawn, linked_id
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.errors import ClaimCheckError
+from claim_check.inbox import InboxReader, InboxRow, InboxStore, Status
 from claim_check.spec import tables
 from claim_check.spec.object_keys import id_hash
-from claim_check.states.lookup import idempotency_keys
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxReader, InboxRow
+from claim_check.states.query import idempotency_keys
 
 MAX_ROWS: Final = 10_000
 
@@ -27,8 +28,7 @@ def tenant_of(row: InboxRow) -> str:
 
 
 def is_given_up(row: InboxRow) -> bool:
-    """Return whether a row is completed only because an operator skipped or erased its event."""
-    return row.state == "COMPLETED" and row.last_code in {SKIPPED, ERASED}
+    return row.is_given_up
 
 
 class EventIds:
@@ -39,11 +39,7 @@ class EventIds:
     """
 
     def __init__(self, ids: Collection[str]) -> None:
-        """Precompute the hashes by which to find the inbox rows for ``ids``.
-
-        A row key contains the hash of the event's idempotency key. That key defaults to the event ID, with a prefix if
-        the event is a direct upload. So each ID is hashed both with and without the prefix.
-        """
+        """A row key has the hash of the idempotency key, which is the ID, with a prefix for a direct upload."""
         self._ids = ids
         self._ids_by_hash = defaultdict[str, set[str]](set)
         for identity in ids:
@@ -52,12 +48,9 @@ class EventIds:
         self.hashes = frozenset(self._ids_by_hash)
 
     def of(self, row: InboxRow) -> set[str]:
-        """Return the IDs in this collection that match an inbox row.
-
-        An ID matches if it equals the row's key, event ID, SQS message ID, or idempotency key.
-        """
+        """Return the IDs in this collection that match an inbox row."""
         named = {name for name in (row.key, row.message_id, row.sqs_message_id) if name and name in self._ids}
-        return named | self._ids_by_hash.get(event_key(row).rpartition("#")[2], set())
+        return named | self._ids_by_hash.get(row.event_key.rpartition("#")[2], set())
 
     def row_keys(self, consumers: Collection[str], tenants: Collection[str]) -> list[str]:
         """Return the row key for each combination of consumer, tenant, and ID, taking the IDs as idempotency keys."""
@@ -67,17 +60,15 @@ class EventIds:
         ]
 
     def rows_by_key(self, reader: InboxReader, consumers: Collection[str], tenants: Collection[str]) -> list[InboxRow]:
-        """Look up the IDs from the command line by primary key, and return their inbox rows. The table isn't scanned.
-
-        The result can include rows outside ``consumers`` and ``tenants``, because each ID is also tried as a complete
-        row key and as an SQS message ID. Those two lookups ignore both arguments.
-        """
+        """Get rows by key. Each ID is also tried as a row key and an SQS message ID, for any consumer and tenant."""
         if not self._ids:
             return []
         keys = self.row_keys(consumers, tenants)
         keys += [identity for identity in self._ids if "#" in identity]
         keys += [key for identity in self._ids for key in tables.dead_letter_keys(identity)]
-        return [row for row in reader.rows(keys).values() if not is_withdrawn(row) and linked_id(row) is None]
+        return [
+            row for row in reader.rows(keys).values() if row.status is not Status.WITHDRAWN and row.linked_id is None
+        ]
 
 
 def find(
@@ -106,5 +97,42 @@ def find(
     if with_rejections and tenants:
         failed = islice(reader.open_rows(consumer, state="FAILED"), max_rows)
         keys = {row.key for row in rows}
-        rows += [row for row in meant(failed) if is_rejection(row) and row.key not in keys]
+        rows += [row for row in meant(failed) if row.is_rejection and row.key not in keys]
     return rows
+
+
+class _LimitReached(Exception):
+    """Raised to stop the scan once it has read enough rows."""
+
+
+def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_rows: int) -> list[InboxRow]:
+    """Return a consumer's completed rows among the table's first ``max_rows``, because they aren't indexed.
+
+    The result is only a hint, so after an error, it's the rows that were found so far.
+    """
+    read = 0
+
+    def count(rows: int) -> None:
+        nonlocal read
+        read += rows
+        if read > max_rows:
+            raise _LimitReached
+
+    found = []
+    with suppress(_LimitReached, ClaimCheckError, ClientError, BotoCoreError):
+        for row in store.changed_rows(after=after, tenants=(), on_skipped=count):
+            count(1)
+            if row.consumer == consumer and row.is_completed and row.linked_id is None:
+                found.append(row)
+    return found
+
+
+def find_completed(
+    store: InboxStore, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_ROWS
+) -> list[InboxRow]:
+    """Return the completed rows that match an ID, among the first ``max_rows`` rows of the table."""
+    ids = EventIds([identity])
+    rows = some_completed_rows(store, consumer, after=0.0, max_rows=max_rows)
+    return [
+        row for row in rows if ids.of(row) and tenant in {None, tenant_of(row)} and row.status is not Status.WITHDRAWN
+    ]

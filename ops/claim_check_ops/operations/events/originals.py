@@ -6,22 +6,17 @@ People still identify the event by its original object.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
 
-from claim_check.inbox.message_copies import copy_in
-from claim_check.messages.replacement import ORIGINAL, REPLACEMENT
+from claim_check.inbox import InboxRow
+from claim_check.settings import ConsumerSettings, DropLocation
 from claim_check.spec.object_keys import PAYLOAD_PREFIX, parse_object_key
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.settings import ConsumerSettings, DropLocation
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check.spec.wire_format import ORIGINAL, REPLACEMENT
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 
 
 def object_of_row(row: InboxRow) -> tuple[str | None, str | None]:
     """Return the bucket and key of a row's original payload, even if ``dlq replace`` has since replaced it."""
-    copy = copy_in(row)
-    return _original(copy.delivery.body if copy else row.message) or (row.payload_bucket, row.payload_key)
+    return _original(row.kept_message.body) or (row.payload_bucket, row.payload_key)
 
 
 def object_of_message(message: DeadLetteredMessage) -> tuple[str | None, str | None]:

@@ -6,14 +6,11 @@ or a dropped file's location, and only its sender has all of its fields.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.handler.progress import START_FILE_OVER
-from claim_check.inbox.rows import is_abandoned_load, is_dead_letter, is_of_file, is_rejection
+from claim_check.inbox import InboxRow
 from claim_check.spec.object_keys import id_hash
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
 
 REPEAT_CALL: Final = "have the original sender repeat its own call, with the same ID and content"
 
@@ -47,16 +44,16 @@ _REPEAT_UPLOAD: Final = (
 
 def how_to_finish(row: InboxRow | None) -> str:
     """Return how to send an unfinished event again, so that nothing is applied twice."""
-    if row is not None and is_of_file(row):
-        return START_FILE_OVER if is_abandoned_load(row) else _REPEAT_UPLOAD
-    if row is not None and is_abandoned_load(row):
+    if row is not None and row.is_of_file:
+        return START_FILE_OVER if row.is_abandoned_load else _REPEAT_UPLOAD
+    if row is not None and row.is_abandoned_load:
         return f"{_REPEAT_IF_KNOWN}. If you have undone its committed items, publish it instead {NEW_IDENTITY}"
     return _REPEAT_IF_KNOWN
 
 
 def how_to_republish(row: InboxRow | None) -> str:
     """Return how to process a dead-lettered, skipped, or completed event that can't be rerun."""
-    if row is not None and is_dead_letter(row):
+    if row is not None and row.is_dead_letter:
         return how_to_finish(row)
     if row is None or not row.position.items:
         return _as_new_event(row, "its content")
@@ -67,7 +64,7 @@ def how_to_republish(row: InboxRow | None) -> str:
 
 
 def _as_new_event(row: InboxRow | None, content: str) -> str:
-    if row is not None and is_of_file(row):
+    if row is not None and row.is_of_file:
         return f"upload {content} under another name that keeps any part that your handler reads. {IF_FILES_ARE_SHARED}"
     if row is not None and _has_idempotency_key(row):
         return f"publish {content} {NEW_IDENTITY}"
@@ -75,4 +72,4 @@ def _as_new_event(row: InboxRow | None, content: str) -> str:
 
 
 def _has_idempotency_key(row: InboxRow) -> bool:
-    return not is_rejection(row) and not row.key.endswith(id_hash(row.message_id or ""))
+    return not row.is_rejection and not row.key.endswith(id_hash(row.message_id or ""))

@@ -1,28 +1,19 @@
-"""Formats inbox rows as JSON and as tables."""
+"""Describes inbox rows, as JSON and in words."""
 
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Any, Final
-
-from rich.filesize import decimal
+from typing import Any, Final
 
 from claim_check.errors import ConsumeError
-from claim_check.inbox.kept_messages import message_of
-from claim_check.inbox.message_copies import copy_in
-from claim_check.inbox.rows import NEVER, is_overdue, is_paused, unknown_state_of
+from claim_check.inbox import InboxRow, Status
+from claim_check.inbox.rows import NEVER
 from claim_check.messages.envelope_codec import decode
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.object_keys import key_hash
 from claim_check_ops.operations.events.dead_letters import redacted
-from claim_check_ops.operations.events.loads import committed_items, shown_state
-from claim_check_ops.shell import terminal
-from claim_check_ops.shell.terminal import iso
-
-if TYPE_CHECKING:
-    from rich.table import Table
-
-    from claim_check.inbox import InboxRow
+from claim_check_ops.operations.events.loads import committed_items
+from claim_check_ops.shell.text import camel_case, format_size, iso
 
 _TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
 _NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
@@ -59,38 +50,32 @@ def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
     values = asdict(row)
     times = {name: iso(values[name]) if values[name] else None for name in _TIMES}
     return {
-        **terminal.camel_case({name: value for name, value in values.items() if name not in _NEVER_SHOWN}),
-        "attempts": row.attempts or row.attempts_spent,
-        "stateIsKnown": unknown_state_of(row) is None,
-        "overdue": is_overdue(row, now),
-        "paused": is_paused(row),
+        **camel_case({name: value for name, value in values.items() if name not in _NEVER_SHOWN}),
+        "attempts": row.attempts_made,
+        "stateIsKnown": row.version_error is None,
+        "overdue": row.is_overdue(now),
+        "paused": row.status is Status.PAUSED,
         "committedItems": committed_items(row),
-        "nextAttemptBy": iso(row.updated_at + DEFAULT_BACKOFF.cap) if row.state == "FAILED" else None,
+        "nextAttemptBy": iso(row.updated_at + DEFAULT_BACKOFF.cap) if row.awaits_retry else None,
         "lastMessage": redacted(row),
         "payloadKeyHash": key_hash(row.payload_key) if row.payload_key else None,
-        **terminal.camel_case(times),
+        **camel_case(times),
         "expiresAt": iso(row.ttl) if row.ttl not in {0, NEVER} else None,
     }
 
 
-def row_fields(row: InboxRow, *, now: float) -> dict[str, Any]:
-    """Return a row's fields for display, with the status flags folded into a readable state."""
-    flags = dict.fromkeys(("paused", "stateIsKnown", "overdue"))
-    return row_document(row, now=now) | flags | {"state": state_in_words(row, now=now)}
-
-
 def state_in_words(row: InboxRow, *, now: float) -> str:
     """Return a row's state for display, with a note if the state is unknown or the lease is overdue."""
-    if unknown_state_of(row):
-        return f"{row.state} (unknown to this version)"
-    return f"{row.state} (overdue)" if is_overdue(row, now) else shown_state(row)
+    if row.version_error:
+        return f"{row.display.state} (unknown to this version)"
+    return f"{row.display.state} (overdue)" if row.is_overdue(now) else row.display.label
 
 
-def row_table(row: InboxRow, *, now: float) -> Table:
-    """Format a row as a table, with the most important fields first and the empty ones left out."""
-    values = row_fields(row, now=now)
+def row_facts(row: InboxRow, *, now: float) -> dict[str, object]:
+    """Return a row's fields by label, with the most important ones first."""
+    values = row_document(row, now=now) | {"state": state_in_words(row, now=now)}
     values["eventVersion"] = _event_version(row)
-    values["payloadBytes"] = None if row.payload_bytes is None else decimal(row.payload_bytes)
+    values["payloadBytes"] = None if row.payload_bytes is None else format_size(row.payload_bytes)
     values["committedItems"] = values["committedItems"] and f"{values['committedItems']:,}"
     if latest := values["nextAttemptBy"]:  # the row doesn't record the actual delay
         values["nextAttemptBy"] = f"no later than {latest}, unless the handler asked for a longer delay"
@@ -98,15 +83,15 @@ def row_table(row: InboxRow, *, now: float) -> Table:
     if values["state"] == "SKIPPED":
         values["lastCode"] = None
         labels = _LABELS | {"lastMessage": "note"}
-    return terminal.fields({label: values[name] or None for name, label in labels.items()})
+    return {label: values[name] or None for name, label in labels.items()}
 
 
 def _event_version(row: InboxRow) -> int | None:
     """Return the event's version, which a row has only as part of its stored message."""
-    copy = copy_in(row)
+    copy = row.kept_message.copy
     if copy and copy.decoded:
         return copy.decoded.get("eventVersion")
     try:
-        return decode(copy.delivery.body if copy else message_of(row)).event_version
+        return decode(copy.delivery.body if copy else row.kept_message.rebuilt_body).event_version
     except ConsumeError:
         return None

@@ -8,19 +8,15 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from claim_check.errors import InvalidSetting
-from claim_check.inbox.rows import is_replaced_record, is_withdrawn
+from claim_check.inbox import InboxRow, Status
+from claim_check.outbox.rows import OutboxRow
 from claim_check.spec.object_keys import parse_object_key, tenant_prefix
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.lookup import EventIds, tenant_of
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import counted
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.outbox.rows import OutboxRow
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.shell.text import counted
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -28,9 +24,7 @@ class Selection:
     """A set of filters, all of which must match. An empty filter matches everything, and names must match exactly.
 
     Attributes:
-        consumers: The names of consumers or outbox destinations, which are matched against the start of each row's key.
-            This filter doesn't apply to dead-lettered messages, whose consumer is determined by the queue that they
-            came from.
+        consumers: The names of consumers or outbox destinations. It applies to rows, but not to dead letters.
         ids: Event IDs, idempotency keys, or SQS message IDs. The first two are unique only within a tenant.
         sqs_ids: The SQS message IDs of messages in a dead-letter queue.
         errors: Phrases to find in the error message. They match whole words, so "line 4" doesn't match "line 42".
@@ -56,10 +50,7 @@ class Selection:
         return EventIds(self.ids)
 
     def has_key(self, key: str) -> bool:
-        """Return whether the key of an inbox or outbox row passes the ``consumers``, ``tenants``, and ``ids`` filters.
-
-        A row key has the form ``consumer#tenant#hash``, where the last part is the hash of the event's idempotency key.
-        """
+        """Return whether a row key, ``consumer#tenant#hash``, passes the ``consumers``, ``tenants``, and ``ids``."""
         consumer, _, rest = key.partition("#")
         tenant, _, hashed = rest.partition("#")
         return (
@@ -67,35 +58,26 @@ class Selection:
         )
 
     def has_object(self, key: str) -> bool:
-        """Return whether a payload's S3 key passes the ``tenants`` and ``ids`` filters.
-
-        The S3 key contains the tenant ID and the hash of the event's idempotency key.
-        """
+        """Return whether a payload's S3 key passes the ``tenants`` and ``ids`` filters."""
         if self.tenants and not key.startswith(tuple(map(tenant_prefix, self.tenants))):
             return False
         parts = parse_object_key(key)
         return _among(parts.id_hash if parts else None, self.event_ids.hashes)
 
     def has_row(self, row: InboxRow) -> bool:
-        """Return whether an inbox row passes this selection's filters.
-
-        The ``ids`` filter accepts the row's primary key as well as the event's IDs.
-        """
+        """Return whether an inbox row passes this selection's filters."""
         return (
             _among(row.consumer, self.consumers)
-            and not is_replaced_record(row)
-            and not is_withdrawn(row)
+            and not row.is_marker
+            and row.status is not Status.WITHDRAWN
             and _among(tenant_of(row), self.tenants)
             and _among(row.event_type, self.types)
-            and _among(row.last_code, self.reasons)
+            and _among(row.display.code, self.reasons)
             and (not self.ids or bool(self.event_ids.of(row)))
         )
 
     def has_outbox_row(self, row: OutboxRow) -> bool:
-        """Return whether an outbox row passes this selection's filters.
-
-        The ``ids`` filter accepts the row's primary key as well as the event's IDs.
-        """
+        """Return whether an outbox row passes this selection's filters."""
         is_named = any(name in self.ids for name in (row.key, row.message_id, row.sqs_message_id))
         return self.has_kind(row.tenant_id, row.event_type) and (is_named or self.has_key(row.key))
 
@@ -124,11 +106,7 @@ class Selection:
         return bool(self.ids) and not self.tenants
 
     def refuse_ambiguous(self, events: Iterable[tuple[str, Collection[str]]]) -> None:
-        """Check that no selected ID matches events of several tenants. ``events`` holds each event's tenant and IDs.
-
-        Raises:
-            InvalidSetting: No tenant was given, and an ID matches events of several tenants.
-        """
+        """Raise `InvalidSetting` if an ID matches several tenants. ``events`` has each event's tenant and IDs."""
         if not self.can_be_ambiguous:
             return
         tenants = defaultdict[str, set[str]](set)
@@ -141,19 +119,11 @@ class Selection:
                 raise InvalidSetting(f"--id {identity}: several tenants have this ID: {names}. Fix: add --tenant")
 
     def ids_not_among(self, seen: Collection[str]) -> list[str]:
-        """Return the IDs in the ``ids`` filter that aren't in ``seen``, and so matched no message.
-
-        For each message that was found, ``seen`` must include all of its identifiers, such as its event ID, idempotency
-        key, and SQS message ID.
-        """
+        """Return the selected IDs that aren't in ``seen``, which must have every ID of each message that was found."""
         return [identity for identity in dict.fromkeys(self.ids) if identity not in seen]
 
     def without_match(self, others: Counter[tuple[str, str, str]], *, unseen: int = 0) -> InvalidSetting:
-        """Return the error to raise when the filters match no message.
-
-        The error lists the most common combinations of reason, tenant, and event type among the messages that were
-        found.
-        """
+        """Return the error for filters that match nothing, which lists the most common kinds of message."""
         kinds = "; ".join(", ".join(kind) for kind, _ in others.most_common(10))
         more = f" About {unseen:,} more could not be received." if unseen else ""
         if self.ids:

@@ -1,1 +1,1 @@
-"""Shows inbox rows, skips failed events, and reruns completed events."""
+"""Skips failed events (`skip`), and reruns completed ones (`rerun_plan`), including after a `restore`."""

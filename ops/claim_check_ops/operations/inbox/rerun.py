@@ -21,32 +21,25 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from claim_check.errors import ErrorCode, LostLease
-from claim_check.inbox import ERASED, RERUN, SKIPPED, InboxRow, can_be_rerun
-from claim_check.inbox.message_copies import copy_in
-from claim_check.inbox.rows import is_dead_letter, is_deleted, is_erased, is_rejection, was_skipped
-from claim_check.messages.delivery import Delivery, is_fifo
+from claim_check.inbox import InboxReader, InboxRow, Status
+from claim_check.messages.delivery import Delivery, OutgoingMessage, is_fifo
+from claim_check.settings import ConsumerSettings
 from claim_check_ops.operations.dlq.inbox_copies import kept_delivery
 from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
-from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-from claim_check_ops.operations.dlq.redrive import Redrive
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
+from claim_check_ops.operations.dlq.report import Moved
+from claim_check_ops.operations.dlq.sending import Redrive
 from claim_check_ops.operations.dlq.uploads import NEWER_UPLOAD
-from claim_check_ops.operations.events.lookup import END_OF_TIME, is_given_up
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck
+from claim_check_ops.operations.events.lookup import END_OF_TIME, tenant_of
 from claim_check_ops.operations.events.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxReader
-    from claim_check.messages.delivery import OutgoingMessage
-    from claim_check.settings import ConsumerSettings
-    from claim_check_ops.operations.dlq.queue import Source
-    from claim_check_ops.operations.dlq.report import Moved
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck
-
+from claim_check_ops.shell.text import counted
 
 _IN_PROGRESS: Final = ("InProgress", "it is being processed again")
 ALREADY_COMPLETED: Final = ("AlreadyCompleted", "its event is already completed")
@@ -78,15 +71,10 @@ class CompletedEvents:
     before: float | None
 
     def find(self, inbox: InboxReader) -> tuple[list[InboxRow], list[str], dict[str, str]]:
-        """Find the inbox rows of the events to rerun, including events whose rerun was started but hasn't finished.
+        """Find the rows to rerun, including those whose rerun has begun, or raise if an ID is ambiguous.
 
         Returns:
-            A tuple of three values. The first is the rows, in the order in which their events were first received. The
-            second is the requested event IDs that match no row. The third is a dictionary of the IDs whose events exist
-            but won't be rerun, with the reason for each, such as "it was erased".
-
-        Raises:
-            InvalidSetting: An ID matches events of several tenants.
+            The rows in the order of their first receipt, the IDs that match no row, and why other IDs are passed over.
         """
         selection = self.selection
         by_key = selection.event_ids.rows_by_key(inbox, selection.consumers, selection.tenants)
@@ -100,11 +88,7 @@ class CompletedEvents:
         return sorted(rows, key=lambda row: (row.first_seen_at, row.updated_at)), self._unknown_ids(named), passed_over
 
     def _scan(self, inbox: InboxReader) -> Iterator[InboxRow]:
-        """Scan the inbox for rows that might need a rerun. The caller filters the rows further.
-
-        If the operator named events by ID, yield every row, whatever its state or time. A scan of only the time range
-        would miss an event that has already been rerun, and its ID would be reported as unknown.
-        """
+        """Yield the candidates. For IDs, that's every row, or an event that was rerun would seem to be unknown."""
         for consumer in self.selection.consumers:
             if self.selection.ids:
                 yield from inbox.completed_rows(consumer, after=0, before=END_OF_TIME)
@@ -122,22 +106,24 @@ class CompletedEvents:
         return self.after <= row.updated_at < (END_OF_TIME if self.before is None else self.before)
 
     def _is_due(self, row: InboxRow) -> bool:
-        if is_dead_letter(row):
+        if row.is_dead_letter:
             return bool(self.selection.ids) and self.is_in_range(row)
-        if not can_be_rerun(row) or row.last_code == ERASED or (row.last_code == SKIPPED and not self.selection.ids):
+        if not row.can_be_rerun or row.status is Status.ERASED:
+            return False
+        if row.status is Status.SKIPPED and not self.selection.ids:
             return False
         if self.before is None:
-            return row.last_code in {SKIPPED, RERUN}
-        return row.state != "COMPLETED" or self.is_in_range(row)
+            return row.status in {Status.SKIPPED, Status.REOPENED}
+        return not row.is_completed or self.is_in_range(row)
 
     def _why_not_due(self, row: InboxRow) -> str:
-        if is_erased(row):
+        if row.status is Status.ERASED:
             return "it was erased"
-        if is_deleted(row):
+        if row.status is Status.DELETED:
             return f"an operator deleted its dead letter. To process it after all, {how_to_finish(row)}"
-        if row.state == "COMPLETED" and self.before is None:
+        if row.is_completed and self.before is None:
             return "it is completed. To process it again, add --before"
-        if row.state == "COMPLETED" or is_dead_letter(row):
+        if row.is_completed or row.is_dead_letter:
             return "its last change is outside the time range. Fix: check --since and --before"
         return (
             f"it is unfinished, so its message should be in the queue or the DLQ. Fix: see `{suggest('find --id ID')}`"
@@ -150,7 +136,6 @@ class InboxSource:
     name = "inbox"
 
     def __init__(self, rows: Sequence[InboxRow], settings: ConsumerSettings) -> None:
-        """Prepare to read the SQS message that is stored in each inbox row, in the order of ``rows``."""
         self.ordered = is_fifo(settings.queue_url)
         self._left = (kept_delivery(row, settings) for row in rows)
 
@@ -165,7 +150,7 @@ class InboxSource:
         return set()
 
     def give_back(self) -> set[str]:
-        """Return an empty set, because inbox rows have no visibility timeout to reset, unlike SQS messages."""
+        """Release nothing, because rows are never hidden."""
         return set()
 
 
@@ -185,32 +170,28 @@ class KeptMessages(DeadLetterQueue):
     @cached_property
     def _rows_by_sqs_id(self) -> dict[str, InboxRow]:
         return {
-            copy.delivery.sqs_message_id if (copy := copy_in(row)) else row.sqs_message_id: row for row in self.rows
+            copy.delivery.sqs_message_id if (copy := row.kept_message.copy) else row.sqs_message_id: row
+            for row in self.rows
         }
 
     def row_with(self, message: DeadLetteredMessage) -> InboxRow:
-        """Return the inbox row in which ``message`` was stored.
-
-        This row can differ from ``message.row``, which is always read from the consumer's current inbox. For example,
-        after a database restore, the stored messages come from the inbox that was in use before the restore.
-        """
+        """Return the row that kept a message. After a restore, it isn't ``message.row``, which is the live one."""
         return self._rows_by_sqs_id[message.id]
 
-    def count(self, source: Source, limit: int | None = None) -> int:  # noqa: ARG002 - overrides a method
-        """Return 0 as the message count, so that a rerun never reports unread messages.
+    def warn_of(self, heading: str, events: Sequence[tuple[InboxRow, str]]) -> list[dict[str, str | None]]:
+        """Name each event to the operator with its reason, and return the same for the JSON."""
+        if events:
+            self.observer.warn(f"{counted(len(events), 'event')} {heading}")
+        for row, reason in events:
+            self.observer.warn(f"{row.message_id or row.key} of tenant {tenant_of(row)}: {reason}")
+        return [{"messageId": row.message_id, "tenantId": tenant_of(row), "reason": reason} for row, reason in events]
 
-        A redrive uses this count to detect messages that SQS didn't return. A rerun reads every inbox row in its list,
-        so it can't miss a message.
-        """
+    def count(self, source: Source, limit: int | None = None) -> int:  # noqa: ARG002 - overrides a method
+        """Return 0, because a rerun reads every row in its list, and so has no unseen messages."""
         return 0
 
     @contextmanager
     def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:  # noqa: ARG002 - overrides a method
-        """Return a context manager that provides the list of sources to read messages from.
-
-        The base class, `DeadLetterQueue`, can have several sources. This class has only one: the inbox rows in
-        ``self.rows``.
-        """
         yield [InboxSource(self.rows, self.settings)]
 
 
@@ -223,18 +204,14 @@ class RerunPlanner(RedrivePlanner):
         self._events = events
 
     def may_have_lost_row(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
-        """Return False, because the message's inbox row can't have expired.
-
-        This planner serves ``claim-check inbox rerun``, which has just read the message from that row. The row records
-        what the handler has committed.
-        """
+        """Return False, because the message was just read from its row."""
         return False
 
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         step = self._decide_kept(message, payload)
         if step.code not in _FOR_GOOD:
             return step
-        is_dead = message.row is not None and is_dead_letter(message.row)
+        is_dead = message.row is not None and message.row.is_dead_letter
         if step.code == ErrorCode.MISSING_PAYLOAD and message.of_files and not is_dead:
             return replace(step, text=f"{_FILE_IS_GONE}; otherwise, {self._remedy(message)}")
         problem = step.text if step.code == ErrorCode.STALE else step.text.partition("; ")[0]
@@ -246,19 +223,13 @@ class RerunPlanner(RedrivePlanner):
         return how_to_republish(message.row)
 
     def _with_other_uploads(self, step: Planned) -> Planned:
-        """Check whether a newer upload to the same S3 key should stop a file from being processed again.
+        """Hold back a superseded dead letter, and warn if a newer upload may have corrected a skipped file.
 
-        ``step`` is the planned action for the file's message. There are three cases:
-
-        - The file's event is dead-lettered. If a newer upload supersedes the file, the action becomes ``"stay"``, so
-          the message isn't sent.
-        - The file's event was skipped. It's sent, with a warning if a newer upload may have corrected it.
-        - The file's event was processed. ``step`` is returned unchanged, because the rerun reads the same version of
-          the file that was loaded before.
+        Nothing stops a processed file, because its rerun reads the same version that was loaded before.
         """
         kept = self._events.row_with(step.message)
-        if not is_dead_letter(kept):
-            if was_skipped(kept) and step.action == "send" and super()._with_other_uploads(step).code == NEWER_UPLOAD:
+        if not kept.is_dead_letter:
+            if kept.was_skipped and step.action == "send" and super()._with_other_uploads(step).code == NEWER_UPLOAD:
                 text = "a newer upload has the same key. If that corrects this file, a rerun applies its rows twice"
                 return replace(step, code=NEWER_UPLOAD, text=text)
             return step
@@ -269,9 +240,9 @@ class RerunPlanner(RedrivePlanner):
 
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         kept = self._events.row_with(message)
-        if is_rejection(kept):
+        if kept.is_rejection:
             return self._decide_rejected(message, payload)
-        if message.row is None or message.row.owner != kept.owner:  # another run may have reopened the row first
+        if message.row is None or message.row.token != kept.token:  # another run may have reopened the row first
             return Planned(message, "stay", None, *_IN_PROGRESS)
         return self._decide_without_row(message, payload)
 
@@ -285,12 +256,12 @@ class RerunPlanner(RedrivePlanner):
         if message.is_conflict:
             text = f"a different event has the same idempotency key; export it, and publish its content {NEW_IDENTITY}"
             return Planned(message, "stay", None, ErrorCode.CONFLICT, text)
-        if message.row is not None and is_given_up(message.row):
+        if message.row is not None and message.row.is_given_up:
             text = "its event was erased"
-            if message.row.last_code == SKIPPED:
+            if message.row.status is Status.SKIPPED:
                 text = f"its event was accepted and then skipped; rerun it with --id {shlex.quote(message.row.key)}"
-            return Planned(message, "stay", None, message.row.last_code or "", text)
-        if message.row is not None and message.row.state == "COMPLETED":
+            return Planned(message, "stay", None, message.row.display.code or "", text)
+        if message.row is not None and message.row.is_completed:
             return Planned(message, "stay", None, *ALREADY_COMPLETED)
         return self._decide_as_redrive(message, payload)
 
@@ -303,13 +274,8 @@ class Rerun(Redrive):
         return cast("KeptMessages", self._dlq)
 
     def _is_rerun(self, message: DeadLetteredMessage) -> bool:
-        """Return whether the outgoing message needs the rerun mark.
-
-        An inbox row stores either a full copy of its message or a shortened one. A full copy is resent as it was
-        received, without the mark. A shortened copy has to be rebuilt from the row's other fields, and the mark tells
-        the consumer so.
-        """
-        return copy_in(self._events.row_with(message)) is None
+        """Mark only a message that was rebuilt from its shortened form. A full copy is sent as it was received."""
+        return self._events.row_with(message).kept_message.copy is None
 
     def _copy_of(self, step: Planned) -> OutgoingMessage:
         """Build the message to send. For a FIFO queue, make its deduplication ID unique to this run.
@@ -335,11 +301,7 @@ class Rerun(Redrive):
         return super()._send(ready) if ready else []
 
     def _prepare_row(self, message: DeadLetteredMessage) -> None:
-        """Mark a completed event's inbox row as ``FAILED``, so that the consumer processes the event again.
-
-        Do nothing for a dead-lettered event, because its row isn't completed. Also do nothing for a message that the
-        consumer rejected, because that message has no event row of its own.
-        """
+        """Reopen a completed event's row. A dead letter's isn't completed, and a rejected message has none."""
         kept = self._events.row_with(message)
-        if message.row is not None and not is_rejection(kept) and not is_dead_letter(kept):
+        if message.row is not None and not kept.is_rejection and not kept.is_dead_letter:
             self._dlq.inbox_changes.rerun(message.row)

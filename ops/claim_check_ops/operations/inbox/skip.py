@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
 
 from claim_check.aws import wiring
-from claim_check.errors import InvalidSetting
-from claim_check.inbox import Inbox, last_reason
-from claim_check.inbox.rows import PAUSED, SKIPPED, is_deleted, is_overdue
-from claim_check_ops.operations.events.completed_rows import find_completed
-from claim_check_ops.operations.events.lookup import find
+from claim_check.errors import ClaimCheckError, ErrorCode, InvalidSetting
+from claim_check.inbox import Inbox, InboxRow, Status
+from claim_check.inbox.kept_messages import COPY_BYTES
+from claim_check.settings import ConsumerSettings
+from claim_check.spec.limits import KIB
+from claim_check_ops.operations.dlq.inbox_copies import kept_delivery, why_no_copy
+from claim_check_ops.operations.events.lookup import find, find_completed
+from claim_check_ops.operations.events.republishing import how_to_republish
 from claim_check_ops.operations.events.row_advice import next_step
-from claim_check_ops.shell import terminal
+from claim_check_ops.operations.inbox.rerun import KeptMessages, RerunPlanner
 from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import iso, operator, printable
 
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.settings import ConsumerSettings
+_LOST: Final = "its payload is missing or has changed"
 
 
 def skip_event(
@@ -29,29 +33,30 @@ def skip_event(
     now = time.time()
     named = find(store, identity, consumer=settings.consumer, tenant=tenant, with_rejections=settings.dlq_url is None)
     rows = [row for row in named if can_be_skipped(row, now)]
-    if not rows and any(map(is_deleted, named)):  # unlike a deletion, a skip also drops the event if it's sent again
-        rows = [row for row in named if row.state != "COMPLETED"]
+    if not rows and any(row.status is Status.DELETED for row in named):
+        # Unlike a deletion, a skip also drops the event if it's sent again.
+        rows = [row for row in named if not row.is_completed]
     if not rows:
         _reject_skipped(identity, named or find_completed(store, identity, consumer=settings.consumer, tenant=tenant))
         raise InvalidSetting(_why_not_skippable(identity, named, settings, now))
     _reject_ambiguous(identity, rows + [row for row in named if row not in rows and _is_being_retried(row)])
     if not dry_run:
-        text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
+        text = f"{rows[0].failure.code}, skipped by {operator()}: {printable(note) or 'no note'}"
         Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)
     return rows[0]
 
 
 def _reject_skipped(identity: str, known: Sequence[InboxRow]) -> None:
-    if known and all(row.state == "COMPLETED" and row.last_code == SKIPPED for row in known):
-        when = terminal.iso(known[0].updated_at)
-        raise InvalidSetting(f"{identity} was already skipped at {when} ({known[0].last_message})")
+    if known and all(row.status is Status.SKIPPED for row in known):
+        when = iso(known[0].updated_at)
+        raise InvalidSetting(f"{identity} was already skipped at {when} ({known[0].display.text})")
 
 
 def _why_not_skippable(identity: str, named: Sequence[InboxRow], settings: ConsumerSettings, now: float) -> str:
-    if running := [row for row in named if row.state == "IN_PROGRESS"]:
+    if running := [row for row in named if row.status is Status.RUNNING]:
         advice = next_step(running[0], settings, now=now, then="run this command again if that attempt fails")
         return f"{identity} can't be skipped right now. {advice}"
-    if any(row.state == "DEAD_LETTERED" for row in named):
+    if any(row.was_dead_lettered for row in named):
         message_id = named[0].sqs_message_id if identity == named[0].key else identity  # `dlq delete` takes no row key
         command = suggest("dlq delete", id=message_id, consumer=settings.service)
         return f"{identity} is already dead-lettered. Fix: to discard it, run `{command}`"
@@ -69,14 +74,94 @@ def _reject_ambiguous(identity: str, failing: Sequence[InboxRow]) -> None:
 
 
 def _is_being_retried(row: InboxRow) -> bool:
-    """Return whether a failed event is being processed again.
-
-    Such an event can't be skipped right now. It still counts when ``inbox skip`` checks whether its ID argument matches
-    several failed events, because otherwise the command could skip the wrong event.
-    """
-    return row.state == "IN_PROGRESS" and row.last_code not in {None, PAUSED}
+    """Return whether a failed event is running again. It can't be skipped now, but may be the one that's meant."""
+    return row.status is Status.RUNNING and row.failing_since is not None
 
 
 def can_be_skipped(row: InboxRow, now: float) -> bool:
     """Return whether an event is waiting for its next attempt, because it failed or its lease has expired."""
-    return row.state == "FAILED" or is_overdue(row, now)
+    return row.awaits_retry or row.is_overdue(now)
+
+
+# --- How long a skipped event can still be exported and rerun --------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Deadlines:
+    """The deadlines for recovering an event after an operator skips it, in epoch seconds.
+
+    Attributes:
+        copy: When the inbox's copy of the SQS message expires, or when the payload expires if that is earlier.
+        rerun: The last moment at which ``inbox rerun`` will send the message, or None if it's unknown.
+        no_rerun: The reason why the event can't be rerun, if a rerun is impossible.
+    """
+
+    copy: float
+    rerun: float | None = None
+    no_rerun: str | None = None
+
+
+def deadlines_of(row: InboxRow, settings: ConsumerSettings, *, now: float) -> Deadlines | None:
+    """Return the deadlines for an event that is skipped now, or None if its row has no copy to export or rerun."""
+    if not row.kept_message.is_readable:
+        return None
+    delivery = kept_delivery(row, settings)
+    in_s3 = row.payload_key is not None and row.payload_bucket == settings.bucket
+    copy = (delivery.sent_at if in_s3 else now) + settings.inbox_ttl_seconds
+    if row.is_rejection and row.failure.code in {ErrorCode.CONFLICT, ErrorCode.STALE}:
+        return Deadlines(copy=copy, no_rerun=f"the consumer rejects it as {row.failure.code}")
+    with suppress(ClaimCheckError):  # skipping needs neither SQS nor S3, and must work without them
+        events = KeptMessages.of(settings, url=settings.dlq_url or settings.queue_url)
+        (message,) = events.inspector.read([delivery], source="inbox")
+        (payload,) = events.inspector.check_payloads([message])
+        if payload.state in {"missing", "size differs", "hash differs"}:
+            return Deadlines(copy=copy, no_rerun=_LOST)
+        if in_s3:
+            ttl = settings.inbox_ttl_seconds
+            copy = min(filter(None, (copy, payload.gone_at(ttl), message.expires_at(ttl))))
+        if payload.state in {"readable", "archived"}:
+            rerun = RerunPlanner(events).last_chance(message, payload)
+            if rerun is not None and rerun < now:
+                return Deadlines(copy=copy, no_rerun=f"its deadline was {iso(rerun)}")
+            return Deadlines(copy=copy, rerun=rerun)
+    return Deadlines(copy=copy)
+
+
+def copy_notice(row: InboxRow, settings: ConsumerSettings, deadlines: Deadlines | None) -> str:
+    """Describe how long a skipped event can be exported and rerun, or warn that there is no copy of it."""
+    if deadlines is not None:
+        return (
+            f"The inbox row keeps a copy of the message until {iso(deadlines.copy)}. "
+            f"{_payload_notice(row, settings, deadlines)}{_rerun_notice(row, deadlines)}"
+        )
+    if not settings.keep_messages or row.kept_message.is_too_large:
+        why = why_no_copy(row, settings)
+        return f"Warning: No copy can be kept, because {why}. Skipping deletes the message for good."
+    if settings.dlq_url is not None:
+        return (
+            "The consumer saves a copy in the inbox row before it deletes the message. If SQS has already moved the "
+            "message to the dead-letter queue, there is no next attempt, and no copy until you run a redrive. "
+            f"A message that exceeds {COPY_BYTES // KIB} KiB even when compressed is deleted without a copy."
+        )
+    return f"Warning: There is no copy yet, because {why_no_copy(row, settings)}. To be safe, wait for one."
+
+
+def _payload_notice(row: InboxRow, settings: ConsumerSettings, deadlines: Deadlines) -> str:
+    if row.is_rejection:
+        return "A payload in S3 is not part of the copy, and may expire sooner. "
+    if row.payload_key is None:
+        return "It includes the payload. "
+    if deadlines.no_rerun == _LOST:
+        return ""
+    if row.payload_bucket == settings.bucket:
+        return "Its payload stays in S3 until then. "
+    return f"Its payload stays in {row.payload_bucket} for as long as that bucket keeps it. "
+
+
+def _rerun_notice(row: InboxRow, deadlines: Deadlines) -> str:
+    if deadlines.no_rerun is not None:
+        return f"Warning: A rerun will not work, because {deadlines.no_rerun}. To process it, {how_to_republish(row)}."
+    if deadlines.rerun is None:
+        return "The deadline for a rerun could not be determined, and may be earlier."
+    condition = " if the consumer accepts the message" if row.is_rejection else ""
+    return f"You can rerun it until {iso(deadlines.rerun)}{condition}."

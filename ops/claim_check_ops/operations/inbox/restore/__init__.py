@@ -1,1 +1,1 @@
-"""``claim-check inbox rerun --from``, which finds and resends the events that a database restore has undone."""
+"""``inbox rerun --from``, which resends the events that a database restore has undone. Start at `recovery`."""

@@ -7,37 +7,22 @@ the payloads of events whose senders rolled back.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol, TypeVar
 
 from claim_check.errors import InvalidSetting, ReadRefused
-from claim_check.inbox.kept_messages import has_message
-from claim_check.inbox.rows import (
-    NEVER,
-    can_be_rerun,
-    is_dead_letter,
-    is_deleted,
-    is_erased,
-    is_rejection,
-    is_replaced_record,
-    replaced_key,
-    unknown_state_of,
-    was_skipped,
-)
+from claim_check.inbox import InboxReader, InboxRow, InboxStore, Status
+from claim_check.inbox.rows import NEVER, replaced_key
 from claim_check.messages.delivery import is_fifo
 from claim_check.messages.envelope import PINNED_FINGERPRINT
-from claim_check_ops.operations.events.lookup import is_given_up, tenant_of
+from claim_check.settings import ConsumerSettings
+from claim_check_ops.operations.events.lookup import tenant_of
 from claim_check_ops.operations.events.republishing import NEW_IDENTITY
-from claim_check_ops.operations.inbox.restore.scans import changed_rows
+from claim_check_ops.operations.inbox.rerun import CompletedEvents
 from claim_check_ops.operations.inbox.skip import can_be_skipped
 from claim_check_ops.shell.suggestions import suggest
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxReader, InboxRow, InboxStore
-    from claim_check.settings import ConsumerSettings
-    from claim_check_ops.operations.inbox.rerun import CompletedEvents
 
 _ROWS_AT_ONCE: Final = 500
 
@@ -53,14 +38,14 @@ ID_REUSED: Final = (
 )
 _FORGOTTEN: Final = "its row in the live inbox may have expired. If your tables lack the event, name it with --id"
 
+_REPORT_EVERY_ROWS: Final = 500
+
+_Row_co = TypeVar("_Row_co", covariant=True)
+
 
 @dataclass(slots=True)
 class MissingEvents:
-    """The events whose results were lost when a database was restored from a backup.
-
-    The former inbox is the inbox that was in use before the restore, and the live inbox is the one in use now. An event
-    counts as missing if it matches the operator's filters and the live inbox hasn't completed it. Each event is
-    represented by its row in the former inbox.
+    """The selected events that the live inbox hasn't completed, as their rows in the former inbox.
 
     Attributes:
         rows: The events to send, in the order in which they were completed.
@@ -96,10 +81,7 @@ class MissingEvents:
 
 
 class InboxComparison:
-    """Compares the inbox from before a database restore (the former inbox) with the inbox in use now (the live one).
-
-    The comparison makes a single pass, and holds only the differing rows in memory.
-    """
+    """Compares the former inbox with the live one in a single pass, holding only the differing rows in memory."""
 
     def __init__(
         self, settings: ConsumerSettings, wanted: CompletedEvents, *, now: float, on_progress: Callable[[str], object]
@@ -114,13 +96,7 @@ class InboxComparison:
         self._tenants_with_data: set[str] = set()
 
     def missing(self, former: InboxStore, live: InboxReader) -> MissingEvents:
-        """Compare two inboxes, and return the events whose results were lost by restoring a database backup.
-
-        ``former`` is the inbox that was in use before the restore, and ``live`` is the inbox that is in use now.
-
-        Raises:
-            InvalidSetting: ``former`` has no rows for this consumer, or an ID matches events of several tenants.
-        """
+        """Return the missing events. Raise if ``former`` has no rows of this consumer, or an ID is ambiguous."""
         ids = self._selection.event_ids
         seen: set[str] = set()
         differing = []
@@ -156,22 +132,22 @@ class InboxComparison:
             name = row.message_id or min(self._selection.event_ids.of(row), default=None)  # an erased row has no ID
             advice = self._how_to_repeat(row, present) + _how_to_repair_load(row, present)
             missing.left_out.append((replace(row, message_id=name), reason + advice))
-            missing.risks_loss_or_repeat |= reason == ID_REUSED or unknown_state_of(row) is not None
+            missing.risks_loss_or_repeat |= reason == ID_REUSED or row.version_error is not None
             return
         missing.rows.append(row)
         if present is not None and replaced_key(row.key, present.event_fingerprint) in self._markers:
             missing.replaced[row.key] = present
 
     def _is_lost_record(self, row: InboxRow, present: InboxRow | None) -> bool:
-        return present is None and row.ttl > self._now and (is_given_up(row) or is_deleted(row))
+        return present is None and row.ttl > self._now and (row.is_given_up or row.status is Status.DELETED)
 
     def _is_missing_from_group(self, row: InboxRow, present: InboxRow | None) -> bool:
         if not is_fifo(self._settings.queue_url) or not was_processed(row):
             return False
-        return row.ttl > self._now if present is None else present.state != "COMPLETED"
+        return row.ttl > self._now if present is None else not present.is_completed
 
     def _to_copy(self, records: list[InboxRow]) -> list[InboxRow]:
-        return [_without_position(row) for row in records if is_erased(row) or not self._seems_erased(row)]
+        return [_without_position(row) for row in records if row.status is Status.ERASED or not self._seems_erased(row)]
 
     def overtaken(self, missing: MissingEvents, live: InboxStore) -> list[tuple[InboxRow, InboxRow]]:
         """Find the FIFO groups in which the live inbox has completed an event that's newer than a missing one."""
@@ -183,7 +159,7 @@ class InboxComparison:
         pairs = {}
         for row in self._scan(live, "live", after=to_come[0].updated_at):
             first = first_missing.get(row.group_id)
-            if first is None or row.state != "COMPLETED" or was_skipped(row) or is_rejection(row):
+            if first is None or not row.is_completed or row.was_skipped or row.is_rejection:
                 continue
             original = missing.renamed.get(row.message_id or "", row)
             if first_completed_at.get((row.key, row.event_fingerprint), original.updated_at) > first.updated_at:
@@ -206,9 +182,9 @@ class InboxComparison:
         try:
             for row in self._scan(former, "former", after=0.0):
                 has_rows = True
-                if is_replaced_record(row):
+                if row.is_marker:
                     self._markers.add(row.key)
-                elif not is_rejection(row):
+                elif not row.is_rejection:
                     yield row
         except ReadRefused as error:
             problem = str(error).partition(". Fix: ")[0]  # migrating or granting is advice about the live inbox
@@ -217,50 +193,41 @@ class InboxComparison:
             raise InvalidSetting(f"--from: this inbox has no rows of consumer {consumer}. {_NAME_IT}")
 
     def _note_erasure(self, row: InboxRow, present: InboxRow | None) -> None:
-        """Record whether this event was erased after the database restore, as evidence about the event's tenant.
+        """Collect evidence for `_seems_erased`, from a row of the former inbox and its ``present`` live row.
 
-        ``row`` is the event's row in the pre-restore inbox, and ``present`` is its row in the live inbox.
-
-        A rerun must not bring back an erased tenant's data. But the restore lost some rows, and an erasure can't mark a
-        lost row. So `_seems_erased` judges by the tenant's other events.
+        A rerun must not bring back an erased tenant's data, but an erasure can't mark a row that the restore lost.
         """
-        if present is None or is_erased(row):
+        if present is None or row.status is Status.ERASED:
             return
-        tenants = self._tenants_with_erasure if is_erased(present) else self._tenants_with_data
+        tenants = self._tenants_with_erasure if present.status is Status.ERASED else self._tenants_with_data
         tenants.add(tenant_of(row))
 
     def _differs(self, row: InboxRow, present: InboxRow | None) -> bool:
         is_named = bool(self._selection.ids)
         if present is None:  # a database can be slow to delete an expired row
-            return row.ttl > self._now and (is_named or not is_erased(row))
-        if is_erased(row):
-            return is_named or not is_erased(present)
+            return row.ttl > self._now and (is_named or row.status is not Status.ERASED)
+        if row.status is Status.ERASED:
+            return is_named or present.status is not Status.ERASED
         if _is_id_reused(row, present):
             return row.ttl > self._now
-        if present.state == "COMPLETED":
-            return (was_skipped(present) and was_processed(row)) or (is_named and is_given_up(present))
-        was_given_up = is_deleted(row) != is_deleted(present) or (is_dead_letter(row) and not is_dead_letter(present))
-        return can_be_rerun(row) or was_given_up or is_named
+        if present.is_completed:
+            return (present.was_skipped and was_processed(row)) or (is_named and present.is_given_up)
+        was_given_up = (row.status is Status.DELETED) != (present.status is Status.DELETED)
+        was_given_up |= row.is_dead_letter and not present.is_dead_letter
+        return row.can_be_rerun or was_given_up or is_named
 
     def _seems_erased(self, row: InboxRow) -> bool:
-        """Return whether the row's tenant seems to have been erased after the database was restored from a backup.
-
-        The result is always False if the operator named events with ``--id``.
-        """
+        """Return whether the row's tenant seems to have been erased since the restore. ``--id`` overrides this."""
         tenant = tenant_of(row)
         return (
             not self._selection.ids and tenant in self._tenants_with_erasure and tenant not in self._tenants_with_data
         )
 
     def _how_to_repeat(self, row: InboxRow, present: InboxRow | None) -> str:
-        """Return advice on how to skip or delete an event again, because a database restore has undone that action.
-
-        ``row`` is the event's inbox row from before the restore, and ``present`` is its current row. Returns an empty
-        string if the event wasn't skipped or deleted, or if that action can't be repeated now.
-        """
-        if present is None or not (is_deleted(row) or (row.state == "COMPLETED" and was_skipped(row))):
+        """Return how to skip or delete an event again, if the restore has undone that, and it's possible now."""
+        if present is None or row.status not in {Status.DELETED, Status.SKIPPED}:
             return ""
-        if is_dead_letter(present) and has_message(present):
+        if present.is_dead_letter and present.kept_message.is_readable:
             return f", {_ROW_IS_BACK}. Fix: run `{suggest('dlq delete --id ID')}`"
         return f", {_ROW_IS_BACK}. Fix: run `{suggest('inbox skip ID')}`" if can_be_skipped(present, self._now) else ""
 
@@ -269,7 +236,7 @@ class InboxComparison:
             return None
         if self._seems_erased(row):
             return _TENANT_ERASED
-        if is_dead_letter(row):
+        if row.is_dead_letter:
             return _DEAD_LETTERED
         was_renewed = row.ttl != NEVER and row.updated_at + self._settings.inbox_ttl_seconds <= self._now
         return _FORGOTTEN if present is None and was_renewed else None
@@ -283,7 +250,9 @@ def _how_to_repair_load(row: InboxRow, present: InboxRow | None) -> str:
     if not row.position.items or not _why_given_up(row) or (present and _why_given_up(present)):
         return ""
     restored = present.position.items if present else 0
-    repeat = "republish" if is_deleted(row) else "rerun"  # a skipped event's repeat is dropped as a duplicate
+    repeat = (
+        "republish" if row.status is Status.DELETED else "rerun"
+    )  # a skipped event's repeat is dropped as a duplicate
     return (
         f". It was partly loaded, and the backup has {restored:,} of its {row.position.items:,} committed items. If "
         "you had undone them, first undo any that are back. If you had kept them, send any that are missing as a new "
@@ -292,45 +261,65 @@ def _how_to_repair_load(row: InboxRow, present: InboxRow | None) -> str:
 
 
 def _without_position(row: InboxRow) -> InboxRow:
-    """Return a copy of an inbox row without the saved position of its resumable load.
-
-    The row dates from before the database was restored from a backup. The backup lacks the items that the load
-    committed, so the next attempt must start again at the first item.
-    """
+    """Drop a load's position, because the backup lacks the items that it committed."""
     return replace(row, fingerprint=row.event_fingerprint)
 
 
 def was_processed(row: InboxRow) -> bool:
     """Return whether an event was completed rather than skipped."""
-    return can_be_rerun(row) and not was_skipped(row)
+    return row.can_be_rerun and not row.was_skipped
 
 
 def _is_undone(row: InboxRow, present: InboxRow | None) -> bool:
-    return can_be_rerun(row) and (present is None or (present.owner, present.state) != (row.owner, row.state))
+    return row.can_be_rerun and (present is None or (present.token, present.status) != (row.token, row.status))
 
 
 def _is_id_reused(row: InboxRow, present: InboxRow | None) -> bool:
-    if present is None or present.state != "COMPLETED" or is_given_up(present) or not was_processed(row):
+    if present is None or not present.is_completed or present.is_given_up or not was_processed(row):
         return False
     fingerprints = {row.event_fingerprint, present.event_fingerprint}
     return len(fingerprints - {PINNED_FINGERPRINT}) > 1  # a file's row gets a real fingerprint when once_per is set
 
 
 def _why_never(row: InboxRow, present: InboxRow | None) -> str | None:
-    if error := unknown_state_of(row):
+    if error := row.version_error:
         return str(error)
-    if is_erased(row) and present is not None and not is_erased(present):
+    if row.status is Status.ERASED and present is not None and present.status is not Status.ERASED:
         return _ERASED
     if reason := _why_given_up(row) or (present and _why_given_up(present)):
         return reason
     if _is_id_reused(row, present):
         return ID_REUSED
-    return None if was_processed(row) or is_dead_letter(row) else _UNFINISHED
+    return None if was_processed(row) or row.is_dead_letter else _UNFINISHED
 
 
 def _why_given_up(row: InboxRow) -> str | None:
-    if is_erased(row):
+    if row.status is Status.ERASED:
         return "it was erased"
-    if can_be_rerun(row) and was_skipped(row):
+    if row.can_be_rerun and row.was_skipped:
         return "an operator skipped it"
-    return "an operator deleted its dead letter" if is_deleted(row) else None
+    return "an operator deleted its dead letter" if row.status is Status.DELETED else None
+
+
+class _Store(Protocol[_Row_co]):
+    def changed_rows(
+        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+    ) -> Iterator[_Row_co]: ...
+
+
+def changed_rows(
+    store: _Store[_Row_co], name: str, *, after: float, on_progress: Callable[[str], object]
+) -> Iterator[_Row_co]:
+    """Yield the rows that changed after a time. The progress includes the rows that the store has filtered out."""
+    read = 0
+
+    def count(rows: int) -> None:
+        nonlocal read
+        before = read
+        read += rows
+        if read // _REPORT_EVERY_ROWS > before // _REPORT_EVERY_ROWS:
+            on_progress(f"Read {read:,} rows of the {name}")
+
+    for row in store.changed_rows(after=after, tenants=(), on_skipped=count):
+        count(1)
+        yield row

@@ -1,7 +1,6 @@
-"""Resends the events that were lost when a database was restored from a backup.
+"""Finds the events that a restore has undone, names those that can't come back safely, and resends the rest.
 
-The messages come from the pre-restore inbox. An event that the live inbox has completed isn't resent, so no event is
-applied twice.
+The messages come from the former inbox. An event that the live inbox has completed isn't resent.
 """
 
 from __future__ import annotations
@@ -10,20 +9,24 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from claim_check.errors import AccessDenied
+from claim_check.aws import wiring
+from claim_check.errors import AccessDenied, InvalidSetting
+from claim_check.inbox import InboxRow, InboxStore
 from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
+from claim_check.spec.tables import is_database_url
 from claim_check_ops.operations.dlq import uploads
 from claim_check_ops.operations.dlq.planner import Planned
-from claim_check_ops.operations.events.dead_letters import PARALLEL
+from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, PayloadCheck
 from claim_check_ops.operations.events.republishing import how_to_finish
-from claim_check_ops.operations.inbox.rerun import ALREADY_COMPLETED, KeptMessages, Rerun, RerunPlanner
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow, InboxStore
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck
+from claim_check_ops.operations.inbox.rerun import ALREADY_COMPLETED, CompletedEvents, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.operations.inbox.restore.former import InboxComparison, MissingEvents
+from claim_check_ops.operations.inbox.restore.outboxes import OutboxComparison, compare_with_outboxes
+from claim_check_ops.operations.inbox.restore.same_inbox import sameness
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import counted
 
 _OVERWRITTEN: Final = (
     'its file has been overwritten, and with once_per="name" the consumer loads only the current upload; upload the '
@@ -31,15 +34,120 @@ _OVERWRITTEN: Final = (
     "load the content twice"
 )
 
+_IS_LIVE: Final = (
+    "--from: the consumer still uses this inbox. Fix: deploy the consumer with the restored database first, and pass "
+    "the one that it used before"
+)
+_TWO_TUNNELS: Final = (
+    ". PGHOSTADDR redirects both connections. If you use it, point your tunnel at the restored server, open a second "
+    "one to the former server, and add its local port to this URL, such as with &port=5433"
+)
+_NOTHING_UNDONE: Final = (
+    "Warning: The restore seems to have undone no completed event. If it should have, don't delete anything yet: check "
+    "that the consumer's settings and tunnel lead to the restored database, and --from to the former one."
+)
+_MAY_BE_LIVE: Final = (
+    "--from: this may be the live inbox or a replica of it, because the two have completed the same events. Fix: pass "
+    "the former table's name, or the URL of the former database's writer"
+)
+_ERASED_SINCE: Final = (
+    "Warning: An event that you erased or deleted after the restore can come back, because the live inbox had no row "
+    "in which to record that. If there are any, select only the other events with --tenant or --id."
+)
+_STAGES_EVENTS: Final = (
+    "Warning: This consumer stages events, so its outbox must be restored too, or its handler gets AlreadyStaged. Keep "
+    "the relay stopped, and repair this consumer before those that it sends to. An event that's staged without an ID "
+    "gets a new one, so a consumer that wasn't restored applies it twice."
+)
+_NOT_IN_OUTBOX: Final = (
+    "not in the live outbox. If a handler staged them, repair that consumer first, and leave out any that are still "
+    "listed, or they may be applied twice. Send those that were published without the outbox, or that your application "
+    "will stage again with the same IDs. Fix: to leave events out, select the others with --type or --id"
+)
+
+
+def find_missing(former: str, wanted: CompletedEvents, events: KeptMessages) -> MissingEvents:
+    """Compare the former inbox with the live one, and with the outboxes that send to its consumer.
+
+    Raises:
+        InvalidSetting: ``former`` is empty, or is the live inbox.
+    """
+    if not former:
+        raise InvalidSetting("--from: is empty. Fix: pass the former inbox's table name or database URL")
+    relation = sameness(former, events.settings.inbox_table)
+    if relation == "same":
+        raise InvalidSetting(_IS_LIVE + (_TWO_TUNNELS if is_database_url(former) else ""))
+    with events.observer.reading() as show:
+        comparison = InboxComparison(events.settings, wanted, now=events.runtime.now(), on_progress=show)
+        missing = comparison.missing(wiring.inbox_table(former), events.inbox)
+        if relation == "unknown" and not (missing.undone or missing.rows or missing.left_out):
+            raise InvalidSetting(_MAY_BE_LIVE)
+        outboxes = compare_with_outboxes(missing, events, is_named=bool(wanted.selection.ids), on_progress=show)
+        _warn_of_outboxes(outboxes, events)
+        return replace(outboxes.missing, overtaken=comparison.overtaken(outboxes.missing, events.inbox))
+
+
+def _warn_of_outboxes(outboxes: OutboxComparison, events: KeptMessages) -> None:
+    if outboxes.read_error is not None:
+        events.observer.warn(
+            f"Warning: An event that an outbox has staged again may be applied twice. {outboxes.read_error}"
+        )
+    if outboxes.failed_count:
+        failed = counted(outboxes.failed_count, "message")
+        retry = suggest("outbox retry --all", selector="")
+        events.observer.warn(f"Warning: The outbox has given up on {failed} for this consumer. Fix: run `{retry}`")
+
+
+def warn_of_risks(missing: MissingEvents, events: KeptMessages, *, stages_events: bool) -> bool:
+    """Say what can go wrong if the missing events are sent. Return whether particular events are at risk."""
+    if not missing.undone:
+        events.observer.warn(_NOTHING_UNDONE)
+    if missing.rows or any(row.kept_message.is_readable for row in missing.records):
+        events.observer.warn(_ERASED_SINCE)
+    if missing.rows and stages_events:
+        events.observer.warn(_STAGES_EVENTS)
+    events.warn_of(_NOT_IN_OUTBOX, [(row, f"{row.event_type} has no outbox row") for row in missing.unstaged])
+    for row, newer in missing.overtaken:
+        events.observer.warn(
+            f"Warning: The FIFO group {row.group_id} loses its order: {row.message_id} runs after {newer.message_id}, "
+            "which is newer and already completed. Fix: check the group's data afterward, or leave its events out by "
+            "selecting the others with --tenant or --id."
+        )
+    _warn_of_excluded(missing, events)
+    return bool(missing.unstaged or missing.overtaken)
+
+
+def _warn_of_excluded(missing: MissingEvents, events: KeptMessages) -> None:
+    """Name each FIFO group in which the filters pass over an earlier event. That's safe if it's never sent."""
+    for group_id, last in {row.group_id: row for row in missing.rows}.items():
+        earlier = missing.first_excluded.get(group_id)
+        if earlier is not None and earlier.updated_at < last.updated_at:
+            events.observer.warn(
+                f"Warning: In the FIFO group {group_id}, {last.message_id} would run before {earlier.message_id}, "
+                "which is older and isn't selected. Fix: select that event too, unless it's never to be processed."
+            )
+
+
+def restore_records(records: Sequence[InboxRow], events: KeptMessages, *, dry_run: bool) -> bool:
+    """Copy the records of erased, skipped, and deleted events to the live inbox. Return whether none was too late."""
+    if not records:
+        return True
+    kinds = "of erased, skipped, or deleted events"
+    if dry_run:
+        events.observer.warn(f"With --go, {counted(len(records), 'record')} {kinds} will be copied to the live inbox.")
+        return True
+    too_late = _copy_records(records, events.inbox)
+    events.observer.warn(f"Copied {counted(len(records) - len(too_late), 'record')} {kinds} to the live inbox.")
+    reason = f"it has just arrived again, and may have been processed. Fix: check it with `{suggest('find')}`"
+    events.warn_of("could not be recorded:", [(row, reason) for row in too_late])
+    return not too_late
+
 
 class RecoveryPlanner(RerunPlanner):
-    """Decides which messages to resend after a database was restored from a backup.
-
-    The messages come from the old inbox, which the consumer used until the restore.
-    """
+    """Decides which messages to resend after a database was restored from a backup."""
 
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
-        if message.row is not None and message.row.state == "COMPLETED":
+        if message.row is not None and message.row.is_completed:
             return Planned(message, "stay", None, *ALREADY_COMPLETED)
         if _needs_replacement(self._events, message):
             return self._decide_without_row(message, payload)
@@ -68,34 +176,26 @@ class RecoveryPlanner(RerunPlanner):
 
 
 class Recovery(Rerun):
-    """Resends the events whose results were lost when a database was restored from a backup.
-
-    The messages come from the inbox that was in use before the restore. Only events that the current inbox hasn't
-    completed are sent.
-    """
+    """Resends the events whose results were lost when a database was restored from a backup."""
 
     def _is_first_completion(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
         return True
 
     def _prepare_row(self, message: DeadLetteredMessage) -> None:
-        """Apply an earlier ``dlq replace`` to the message's inbox row again, if a database restore has undone it.
-
-        A row that was restored from a backup can still describe the event's old payload. The consumer would then reject
-        the message as a conflict, because the message has the new payload.
-        """
+        """Repeat a ``dlq replace`` that the restore has undone, or the new payload would be rejected as a conflict."""
         if message.row is not None and message.envelope is not None and _needs_replacement(self._events, message):
             self._events.inbox_changes.record_replaced(message.row)
             self._events.inbox_changes.replace_payload(message.row, message.envelope, exists=True)
 
 
-def copy_records(records: Sequence[InboxRow], live: InboxStore) -> list[InboxRow]:
+def _copy_records(records: Sequence[InboxRow], live: InboxStore) -> list[InboxRow]:
     """Copy rows to the live inbox, and return the rows that were refused because their event already has a row."""
     with ParallelCalls(PARALLEL) as pool:
         replies = pool.start(partial(live.replace, guard=None), records, wait=True)()
     return [
         record
         for record, refused in zip(records, replies, strict=True)
-        if refused is not None and (refused.row is None or refused.row.owner != record.owner)
+        if refused is not None and (refused.row is None or refused.row.token != record.token)
     ]
 
 

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from claim_check.errors import InvalidSetting
-from claim_check_ops.cli.dlq.redriving import progress_bar
+from claim_check_ops.cli.dlq import progress_bar
+from claim_check_ops.discovery.catalog import Catalog, Target
 from claim_check_ops.operations.dlq.queue import Sample
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import ARN, DAY, DlqWorld, broken
@@ -30,16 +31,16 @@ def command(world, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("words", ["redrive", "delete --id a", "stop"])
 def test_a_command_looks_up_the_owner_that_its_options_name(command, monkeypatch, words):
-    asked = {}
+    asked = []
 
-    def look_up(*_, **names):
-        asked.update(names)
+    def look_up(_, target):
+        asked.append(target)
         raise InvalidSetting("not deployed")
 
-    monkeypatch.setattr("claim_check_ops.discovery.deployments.dead_letter_source", look_up)
+    monkeypatch.setattr(Catalog, "consumer_or_ingest", look_up)
     for option in ("function", "consumer", "ingest"):
         command.run(*words.split(), f"--{option}=named", code=2)
-        assert {name: value for name, value in asked.items() if value} == {option: "named"}
+    assert asked == [Target(function="named"), Target(name="named"), Target(name="named", is_ingest=True)]
 
 
 @pytest.mark.parametrize("words", COMMANDS)

@@ -58,7 +58,7 @@ def test_causes_are_not_listed_if_each_reason_has_one(command):
 
 
 def test_causes_beyond_the_limit_are_counted(command, monkeypatch):
-    monkeypatch.setattr("claim_check_ops.operations.dlq.deletion_views._MAX_CAUSES", 1)
+    monkeypatch.setattr("claim_check_ops.cli.dlq._MAX_CAUSES", 1)
     add_another_cause(command.world)
     assert "and 1 more" in command.run("delete", "--since=1d")
 

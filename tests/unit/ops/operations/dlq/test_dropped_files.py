@@ -9,7 +9,8 @@ from claim_check import ForeignMessages
 from claim_check.drops.notifications import claim_of, event_of
 from claim_check.messages.envelope_codec import encode
 from claim_check.spec.limits import DAY_SECONDS
-from claim_check_ops.operations.dlq import listing, listing_views
+from claim_check_ops.cli.dlq import group_lines
+from claim_check_ops.operations.dlq import listing
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
 from claim_check_ops.operations.events.selection import Selection
@@ -77,5 +78,5 @@ def test_list_reveals_at_most_ten_file_names_for_each_group(world, count):
     for message in world.dlq().sample().messages * 2:
         groups.add(message)
     (group,) = groups.documents(lambda *_: "")
-    printed = "\n".join(listing_views.group_lines(group))
+    printed = "\n".join(group_lines(group))
     assert (printed.count(f"File: s3://{DROPS}/acme/"), "more files" in printed) == (10, count > 10)

@@ -4,9 +4,9 @@ import json
 from types import SimpleNamespace
 
 from claim_check.messages.delivery import Delivery
-from claim_check_ops.operations.dlq.file_names import files_of
 from claim_check_ops.operations.dlq.ingests import NotificationInspector
-from claim_check_ops.operations.events.origin import Origins
+from claim_check_ops.operations.dlq.views import files_of
+from claim_check_ops.operations.events.dead_letters import Origins
 
 
 def test_a_notification_names_its_decoded_key():

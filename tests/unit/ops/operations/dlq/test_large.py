@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from claim_check.messages.payload_kinds import BinaryInline, Inline, UnverifiedInline
-from claim_check_ops.operations.dlq.bodies import without_body
+from claim_check_ops.operations.dlq.queue import without_body
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
 from claim_check_ops.operations.events.selection import Selection

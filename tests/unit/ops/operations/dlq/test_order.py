@@ -36,7 +36,7 @@ def test_redrive_gives_no_order_warning_when_the_earlier_message_has_already_com
 @pytest.mark.parametrize("fifo", [True, False])
 @pytest.mark.parametrize("go", [[], ["--go"]], ids=["preview", "go"])
 def test_a_redrive_says_once_that_a_fifo_message_can_overwrite_later_events(tmp_path, monkeypatch, fifo, go):
-    monkeypatch.setattr("claim_check_ops.operations.dlq.redrive.WINDOW", 1)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.sending.WINDOW", 1)
     world = DlqWorld(fifo=fifo)
     world.dead(4, groups=4)
     world.work_with()

@@ -23,7 +23,7 @@ from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRI
 from claim_check_ops.operations.dlq.export import export_message
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
-from claim_check_ops.operations.dlq.redrive import Redrive, RedriveOptions
+from claim_check_ops.operations.dlq.sending import Redrive, RedriveOptions
 from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_world import DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.fakes.archive import FakeArchive

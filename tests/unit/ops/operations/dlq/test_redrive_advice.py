@@ -3,9 +3,8 @@
 from collections import Counter
 
 from claim_check import RetryLater
-from claim_check_ops.operations.dlq import redrive_views
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
-from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.dlq.report import Report, report_lines
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld
 
@@ -31,8 +30,8 @@ def test_a_message_without_a_group_is_not_blamed_on_its_source_queue():
 
 def test_a_rerun_does_not_suggest_a_source_queue():
     report = Report(run="1", other_queues=Counter(former=1))
-    assert "--source-queue" in redrive_views.report_lines(report)[-1]
-    assert redrive_views.report_lines(report, "rerun")[-1].endswith("former (1).")
+    assert "--source-queue" in report_lines(report)[-1]
+    assert report_lines(report, "rerun")[-1].endswith("former (1).")
 
 
 def test_a_canary_that_waits_is_not_blamed_on_the_consumer():

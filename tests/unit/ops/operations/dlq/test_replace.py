@@ -17,9 +17,8 @@ from claim_check.inbox import message_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.publish.sender import Published
 from claim_check.spec.object_keys import parse_object_key
-from claim_check_ops.operations.dlq.replacement import Unfinished
-from claim_check_ops.operations.dlq.replacement_message import content_type_for
-from claim_check_ops.operations.dlq.tenants import require_certain_tenant
+from claim_check_ops.operations.dlq.replacement import Unfinished, content_type_for
+from claim_check_ops.operations.dlq.selecting import require_certain_tenant
 from claim_check_ops.operations.erase.messages import _note_payloads
 from claim_check_ops.operations.events.originals import object_of_row
 from tests.support.dlq_command import Command

@@ -145,7 +145,7 @@ def test_a_redrive_explains_each_cause_once(world, command, go):
 
 
 def test_a_stopped_redrive_says_that_it_counts_only_the_unselected_messages_that_it_read(world, command, monkeypatch):
-    monkeypatch.setattr("claim_check_ops.operations.dlq.redrive.WINDOW", 10)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.sending.WINDOW", 10)
     world.dead()
     for _ in range(30):
         world.put_dead("not JSON")

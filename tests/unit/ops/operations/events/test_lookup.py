@@ -6,8 +6,7 @@ from dataclasses import replace
 
 from claim_check.inbox import InboxRow
 from claim_check.inbox.rows import REPLACING
-from claim_check_ops.operations.events.completed_rows import find_completed
-from claim_check_ops.operations.events.lookup import find
+from claim_check_ops.operations.events.lookup import find, find_completed
 from tests.support.status_world import (
     reader,
     row,

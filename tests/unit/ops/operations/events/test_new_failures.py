@@ -6,7 +6,7 @@ import pytest
 
 from claim_check.errors import Unavailable, WorkerStopped
 from claim_check.testing.faults import Crash
-from claim_check_ops.operations.dlq.redrive import _baseline
+from claim_check_ops.operations.dlq.sending import _baseline
 from claim_check_ops.operations.events.attempts import Baseline, CrashWatch
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld

@@ -8,25 +8,22 @@ a FIFO queue, the rest of their groups must wait for it.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Mapping
+import re
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from claim_check.aws import wiring
 from claim_check.errors import ReadRefused, Unavailable
-from claim_check.inbox.kept_messages import has_message
-from claim_check.inbox.rows import unknown_state_of
+from claim_check.inbox import InboxRow
 from claim_check.messages.delivery import is_fifo
-from claim_check_ops.discovery.inventory import DeploymentNotFound
-from claim_check_ops.operations.inbox.restore.former import ID_REUSED, was_processed
-from claim_check_ops.operations.inbox.restore.outbox_routes import routes_to
-from claim_check_ops.operations.inbox.restore.unstaged import UnstagedEvents, find_unstaged
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.outbox.rows import OutboxRow
-    from claim_check_ops.operations.inbox.rerun import KeptMessages
-    from claim_check_ops.operations.inbox.restore.former import MissingEvents
-    from claim_check_ops.operations.inbox.restore.outbox_routes import Route
+from claim_check.outbox.rows import OutboxRow
+from claim_check.settings import ConsumerSettings, ProducerSettings, RelaySettings
+from claim_check.spec import tables
+from claim_check_ops.discovery.inventory import DeploymentNotFound, current_inventory, settings_of
+from claim_check_ops.operations.inbox.rerun import KeptMessages
+from claim_check_ops.operations.inbox.restore.former import ID_REUSED, MissingEvents, changed_rows, was_processed
 
 _RENAMED: Final = "the outbox sends its content under the new ID {}. If that's another event, name this one with --id"
 _RENAMED_UNPROCESSED: Final = (
@@ -38,6 +35,78 @@ _SENT_BY_RELAY: Final = f"{_WAITS}, and then this one"
 _SEND_LATER: Final = (
     f"{_WAITS}. Any later ones in the outbox will overtake it. Fix: start the relay, and then run this command again"
 )
+
+_GENERATED_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+class Route(NamedTuple):
+    """An outbox's table, and the name that the outbox has for the consumer's queue or topic."""
+
+    table: str
+    destination: str
+
+    def counterparts(self, rows: Sequence[InboxRow]) -> Iterator[tuple[InboxRow, OutboxRow]]:
+        by_key = {self._key_of(row): row for row in rows}
+        return ((by_key[key], staged) for key, staged in wiring.outbox_table(self.table).rows([*by_key]).items())
+
+    def new_rows(
+        self, known: Sequence[InboxRow], *, since: float, on_progress: Callable[[str], object]
+    ) -> Iterator[OutboxRow]:
+        """Yield the rows that were staged after a time for events that aren't known, unless they were discarded."""
+        known_keys = set(map(self._key_of, known))
+        for row in changed_rows(wiring.outbox_table(self.table), "outbox", after=since, on_progress=on_progress):
+            is_new = row.staged_at > since and row.key not in known_keys
+            if is_new and row.destination == self.destination and row.state != "DISCARDED":
+                yield row
+
+    def unsent_rows(self, consumer: str) -> Iterator[tuple[str, OutboxRow]]:
+        """Yield the pending and failed rows, each with its event's key in the consumer's inbox."""
+        for state in ("PENDING", "FAILED"):
+            for row in wiring.outbox_table(self.table).open_rows(state, [self.destination]):
+                _, tenant_id, id_hash = row.key.rsplit("#", 2)
+                yield tables.inbox_key_of_hash(consumer=consumer, tenant_id=tenant_id, id_hash=id_hash), row
+
+    def _key_of(self, row: InboxRow) -> str:
+        _, tenant_id, id_hash = row.key.split("#")
+        return tables.outbox_key(destination=self.destination, tenant_id=tenant_id, id_hash=id_hash)
+
+
+def routes_to(consumer: ConsumerSettings) -> set[Route]:
+    """Find the outboxes whose relays are in this account and Region."""
+    inventory = current_inventory()
+    inventory.reject_outdated(lambda function: function.mentions(consumer.bucket))
+    inventory.report_unreadable(
+        "An event that an outbox has staged again may be applied twice", ("claim_check.handlers.outbox",)
+    )
+    return {
+        Route(relay.table, name)
+        for relay in settings_of(RelaySettings, inventory.functions_and_workers())
+        for name, destination in relay.destinations.items()
+        if _reaches(destination.producer, consumer)
+    }
+
+
+def _reaches(producer: ProducerSettings, consumer: ConsumerSettings) -> bool:
+    if producer.queue_url.startswith("arn:"):  # a topic's subscribers share its publisher's bucket
+        return producer.bucket == consumer.bucket
+    return producer.queue_url == consumer.queue_url
+
+
+class UnstagedEvents(NamedTuple):
+    """The events that the live outbox doesn't have as the former inbox recorded them, by their inbox keys.
+
+    The restore undid the transactions that staged them. Either an upstream handler stages them again, or they no longer
+    happened. An event that was published directly has no outbox row either, and nothing tells it from those.
+
+    Attributes:
+        renamed: The new ID of each event whose content has been staged again without an ID.
+        changed: The events whose IDs have been staged again with other content.
+        absent: The others.
+    """
+
+    renamed: dict[str, str]
+    changed: set[str]
+    absent: set[str]
 
 
 class OutboxComparison(NamedTuple):
@@ -65,7 +134,7 @@ def compare_with_outboxes(
     unstaged = UnstagedEvents({}, set(), set())
     try:
         routes = routes_to(events.settings)
-        unstaged = find_unstaged(sought, missing.undone, routes, fifo=fifo, is_named=is_named, on_progress=on_progress)
+        unstaged = _find_unstaged(sought, missing.undone, routes, fifo=fifo, is_named=is_named, on_progress=on_progress)
         unsent = _still_to_send(routes, events)
     except (DeploymentNotFound, ReadRefused, Unavailable) as error:
         # If the functions can't be listed, there may be no outbox.
@@ -108,7 +177,7 @@ def _decide(
 
 
 def _unprocessed(missing: MissingEvents) -> list[InboxRow]:
-    return [row for row, _ in missing.left_out if not was_processed(row) and not unknown_state_of(row)]
+    return [row for row, _ in missing.left_out if not was_processed(row) and not row.version_error]
 
 
 def _restaged_differently(unstaged: UnstagedEvents) -> dict[str, str]:
@@ -121,7 +190,7 @@ def _still_to_send(routes: Collection[Route], events: KeptMessages) -> dict[str,
     """Return the unsent outbox rows of the events that the live inbox hasn't completed, by their inbox keys."""
     unsent = {key: row for route in routes for key, row in route.unsent_rows(events.settings.consumer)}
     received = events.inbox.rows([*unsent]) if unsent else {}
-    return {key: row for key, row in unsent.items() if key not in received or received[key].state != "COMPLETED"}
+    return {key: row for key, row in unsent.items() if key not in received or not received[key].is_completed}
 
 
 def _already_left_out(missing: MissingEvents, new_ids: Mapping[str, str]) -> list[tuple[InboxRow, str]]:
@@ -134,7 +203,7 @@ def _already_left_out(missing: MissingEvents, new_ids: Mapping[str, str]) -> lis
 
 def _waiting_for_relay(missing: MissingEvents, restaged: Collection[str], unsent: Mapping[str, OutboxRow]) -> set[str]:
     """Return the keys of the missing events that would overtake an event that only the relay sends."""
-    to_send = {row.key for row in missing.rows if row.key not in restaged and has_message(row)}
+    to_send = {row.key for row in missing.rows if row.key not in restaged and row.kept_message.is_readable}
     first_staged_at: dict[str | None, float] = {}
     for key, staged in unsent.items():
         if key not in to_send:
@@ -153,3 +222,55 @@ def _waiting_for_relay(missing: MissingEvents, restaged: Collection[str], unsent
         if row.group_id in waiting_groups and row.key in to_send:
             held_back.add(row.key)
     return held_back
+
+
+def _find_unstaged(
+    missing: Sequence[InboxRow],
+    known: Sequence[InboxRow],
+    routes: Collection[Route],
+    *,
+    fifo: bool,
+    is_named: bool,
+    on_progress: Callable[[str], object],
+) -> UnstagedEvents:
+    """Look for the ``missing`` events in the outboxes that send to a consumer.
+
+    ``known`` has the former inbox's rows of all events that the restore has undone, whose IDs therefore aren't new.
+    If the operator has named the events, they're known to be events of their own, so only a reused ID matters.
+    """
+    unstaged = UnstagedEvents({}, set(), set())
+    if not (missing and routes):
+        return unstaged
+    known = [*known, *missing]
+    last_used_at = max(row.updated_at for row in known)
+    if not is_named:
+        unstaged.absent.update(row.key for row in missing)
+    for route in routes:
+        for row, staged in route.counterparts(missing):
+            if staged.state == "DISCARDED":
+                continue
+            unstaged.absent.discard(row.key)
+            if staged.staged_at > last_used_at and staged.fingerprint != row.event_fingerprint:
+                unstaged.changed.add(row.key)
+    without_id = [row for row in missing if row.key in unstaged.absent and _has_generated_id(row)]
+    if without_id:
+        new_rows = [
+            row for route in routes for row in route.new_rows(known, since=last_used_at, on_progress=on_progress)
+        ]
+        unstaged.renamed.update(_new_ids(without_id, new_rows, fifo=fifo))
+        unstaged.absent.difference_update(unstaged.renamed)
+    return unstaged
+
+
+def _new_ids(rows: Sequence[InboxRow], new_rows: Sequence[OutboxRow], *, fifo: bool) -> Iterator[tuple[str, str]]:
+    """Pair the keys of inbox rows with the IDs of outbox rows that have the same content, using each only once."""
+    ids = defaultdict[tuple[str | None, ...], list[str]](list)
+    for new in sorted(filter(_has_generated_id, new_rows), key=lambda new: new.staged_at, reverse=True):
+        ids[new.tenant_id, new.fingerprint, new.group_id if fifo else None].append(new.message_id)
+    for row in rows:
+        if matching := ids[row.tenant_id, row.event_fingerprint, row.group_id if fifo else None]:
+            yield row.key, matching.pop()
+
+
+def _has_generated_id(row: InboxRow | OutboxRow) -> bool:
+    return _GENERATED_ID.fullmatch(row.message_id or "") is not None

@@ -1,0 +1,139 @@
+"""What every page needs: the request's parameters, links, paging, forms that act once, and pages for results."""
+
+from __future__ import annotations
+
+import math
+import secrets
+import threading
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass, field
+from functools import wraps
+from http import HTTPStatus
+from typing import Any, Final, Generic, TypeVar, cast
+
+import typer
+from flask import Response, current_app, render_template, request, url_for
+from werkzeug.exceptions import MethodNotAllowed, NotFound
+
+from claim_check.errors import InvalidSetting
+from claim_check_ops.discovery.catalog import Target, discover
+from claim_check_ops.discovery.components import Consumer
+from claim_check_ops.shell.aws import explained
+from claim_check_ops.shell.suggestions import suggest
+
+_Item = TypeVar("_Item")
+
+PAGE_SIZE: Final = 25
+
+
+def remembered(name: str, create: Callable[[], _Item]) -> _Item:
+    """Return the object that this console keeps under a name, across requests."""
+    return cast("_Item", current_app.extensions.setdefault(name, create()))
+
+
+def function_name() -> str | None:
+    """Return the ``function`` parameter: the name of the Lambda function or worker that the page is about."""
+    return optional("function")
+
+
+def page_target() -> Target:
+    return Target(function=function_name())
+
+
+def optional(name: str) -> str | None:
+    """Return a query parameter, or None if it's missing or empty."""
+    return request.args.get(name) or None
+
+
+def required(name: str, *, label: str | None = None) -> str:
+    """Return a query or form parameter. Raise `InvalidSetting` if it's missing or blank."""
+    return _filled(label or name, request.values.get(name, ""))
+
+
+def repeated(name: str) -> list[str]:
+    """Return the distinct values of a repeatable query or form parameter."""
+    return [_filled(name, value) for value in dict.fromkeys(request.values.getlist(name))]
+
+
+def link(page: str, **values: Any) -> str:
+    """Return the URL of another page for the same consumer or outbox."""
+    return url_for(page, **{"function": function_name(), **values})
+
+
+def consumer_command(*words: str, **options: object) -> str:
+    """Return a command line that selects the page's consumer. It's looked up once, so a progress page calls no AWS."""
+    selectors = remembered("selectors", dict[str, str])
+    function = function_name()
+    if function is not None and function not in selectors:
+        selectors[function] = discover().one(Consumer, page_target()).selector
+    return suggest(*words, selector=selectors.get(function or "", ""), **options)
+
+
+def _filled(name: str, value: str) -> str:
+    if not value.strip():
+        raise InvalidSetting(f"The field '{name}' is empty. Fix: go back, and fill it in")
+    return value
+
+
+class Page(Generic[_Item]):
+    """The slice of a list that the ``page`` parameter selects, if it exists. ``first`` and ``last`` count from 1."""
+
+    def __init__(self, items: Sequence[_Item]) -> None:
+        self.total = len(items)
+        self.pages = max(1, math.ceil(self.total / PAGE_SIZE))
+        self.number = min(max(1, request.args.get("page", 1, int)), self.pages)
+        start = (self.number - 1) * PAGE_SIZE
+        self.items = items[start : start + PAGE_SIZE]
+        self.first = start + 1
+        self.last = start + len(self.items)
+
+
+@dataclass(slots=True)
+class _Submission:
+    lock: threading.Lock = field(default_factory=threading.Lock)
+    response: Response | str | None = None
+
+
+def action_link(action: str, **values: Any) -> str:
+    """Return the URL for a form to post to. It's unique, so that the form acts again once its page is reloaded."""
+    return link(action, **values, form=secrets.token_hex(8))
+
+
+def once_per_form(action: Callable[[], Response | str]) -> Callable[[], Response | str]:
+    """Give a repeated request the first one's response, unless that was an exception.
+
+    After a double click or a reload, the browser would otherwise show only that the work was already done.
+    """
+    submissions: dict[Hashable, _Submission] = {}
+
+    @wraps(action)
+    def view() -> Response | str:
+        if optional("form") is None:
+            return action()
+        parameters = (*request.args.items(multi=True), *request.form.items(multi=True))
+        submission = submissions.setdefault(parameters, _Submission())
+        with submission.lock:
+            if submission.response is None:
+                submission.response = action()
+            return submission.response
+
+    return view
+
+
+def result_page(heading: str, text: str, *, succeeded: bool = True) -> str:
+    """Render the result of an action. Any text after ``Fix:`` goes in a separate paragraph."""
+    text, _, fix = text.partition(". Fix: ")
+    return render_template("result.html", heading=heading, text=text, fix=fix, succeeded=succeeded)
+
+
+def error_page(error: Exception) -> tuple[str, int]:
+    """Render an expected error, and return the page with its HTTP status."""
+    if isinstance(error, NotFound):
+        text = "There is no such page. Fix: start again from the status"
+        return result_page("Page not found", text, succeeded=False), HTTPStatus.NOT_FOUND
+    if isinstance(error, MethodNotAllowed):
+        text = "This is the address of an action, and opening it changes nothing. Fix: start again from the status"
+        return result_page("Nothing to show", text, succeeded=False), HTTPStatus.METHOD_NOT_ALLOWED
+    if isinstance(error, InvalidSetting | typer.BadParameter):
+        return result_page("That did not work", explained(error), succeeded=False), HTTPStatus.BAD_REQUEST
+    return result_page("A request failed", explained(error), succeeded=False), HTTPStatus.BAD_GATEWAY
