@@ -14,7 +14,6 @@ from typing import Annotated, Any, Final, cast
 
 import typer
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 from rich.table import Table
 from rich.text import Text
 
@@ -62,7 +61,6 @@ from claim_check_ops.shell.options import (
     parse_duration,
     parse_since,
 )
-from claim_check_ops.shell.progress_line import ProgressLine, can_animate
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
@@ -574,7 +572,7 @@ def redrive(
         if dry_run:
             _show_preview(plan, plan.preview(), as_json=as_json)
         else:
-            report = plan.run(progress_bar)
+            report = plan.run(sending_progress)
             show_report(report, as_json=as_json, unmatchedIds=report.unmatched_ids, warnings=plan.warnings)
 
 
@@ -655,15 +653,10 @@ def _stayed_table(stayed: Sequence[Stayed], verb: Verb) -> Table:
     return terminal.table(f"Not {PARTICIPLES[verb]}", ("why", ">messages", "explanation", "first IDs"), rows)
 
 
-def progress_bar(messages: int) -> AbstractContextManager[OnProgress]:
-    """Show progress as a bar on a terminal, and otherwise as a line every few seconds."""
-    console = Console(stderr=True)
-    return _bar(console, messages) if can_animate(console) else _lines(console, messages)
-
-
 @contextmanager
-def _lines(console: Console, total: int) -> Iterator[OnProgress]:
-    with terminal.progress(console, "") as show:
+def sending_progress(total: int) -> Iterator[OnProgress]:
+    """Show how many of about ``total`` messages have been sent, and what the redrive is waiting for."""
+    with terminal.progress(Console(stderr=True), "") as show:
         sent = 0
 
         def update(step: str, messages: int, _: int) -> None:
@@ -671,23 +664,6 @@ def _lines(console: Console, total: int) -> Iterator[OnProgress]:
             sent += messages
             count = f"Sent {sent:,} of about {counted(max(sent, total), 'message')}"
             show(count if step == "sent" else f"{count} ({step})")
-
-        yield update
-
-
-@contextmanager
-def _bar(console: Console, messages: int) -> Iterator[OnProgress]:
-    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TextColumn("{task.fields[size]}"))
-    progress = Progress(*columns, TimeRemainingColumn(), console=console)
-    with ProgressLine(console, progress) as display:
-        task = progress.add_task("starting", total=messages or None, size="")
-        sent_bytes = 0
-
-        def update(step: str, messages: int, payload_bytes: int) -> None:
-            nonlocal sent_bytes
-            sent_bytes += payload_bytes
-            progress.update(task, description=step, advance=messages, size=format_size(sent_bytes))
-            display.start()
 
         yield update
 

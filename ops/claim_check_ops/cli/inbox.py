@@ -16,7 +16,7 @@ from claim_check.inbox import InboxRow
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
-from claim_check_ops.cli.dlq import Terminal, how_to_start, offer, plan_table, progress_bar, show_report
+from claim_check_ops.cli.dlq import Terminal, how_to_start, offer, plan_table, sending_progress, show_report
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
 from claim_check_ops.discovery.catalog import discover
 from claim_check_ops.discovery.components import Consumer
@@ -395,7 +395,7 @@ def rerun(
         if dry_run:
             _show_preview(plan, plan.preview(), as_json=as_json)
             return
-        report = plan.run(progress_bar)
+        report = plan.run(sending_progress)
         try:
             show_report(report, as_json=as_json, verb="rerun", **plan.notes)
         finally:

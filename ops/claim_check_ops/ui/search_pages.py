@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 import time
 from collections import Counter, deque
@@ -15,9 +14,7 @@ from flask import redirect, render_template, request, url_for
 from werkzeug import Response
 
 from claim_check.errors import InvalidSetting
-from claim_check_ops.cli.find import partial_loads
 from claim_check_ops.discovery.catalog import discover
-from claim_check_ops.discovery.inventory import current_inventory
 from claim_check_ops.operations.find.results import SearchResult
 from claim_check_ops.operations.find.search import search as find_events
 from claim_check_ops.shell.options import age_or_time
@@ -63,8 +60,6 @@ def _search(criteria: Mapping[str, str]) -> _Search:
         )
     guarded = receiver().guarded
     result = find_events(
-        current_inventory(),
-        os.environ,
         tenants=[criteria["tenant"]] if "tenant" in criteria else [],
         # Spaces around an ID may be part of it, or may come from pasting.
         ids=sorted({criteria["id"], criteria["id"].strip()}) if "id" in criteria else [],
@@ -85,6 +80,6 @@ def _show(kept: _Search) -> str:
         states=Counter(event.state for event in events).most_common(),
         state=state,
         reveal=optional("reveal"),
-        partial_loads=list(partial_loads(kept.result.events)),
+        partial_loads=kept.result.partial_loads,
         page=Page([event for event in events if state in {None, event.state}]),
     )

@@ -37,8 +37,8 @@ from claim_check.errors import (
     Stale,
     UnsupportedContentType,
 )
-from claim_check.handler.attributes import attributes_of, kept_fields
 from claim_check.inbox import InboxRow, Status
+from claim_check.inbox.message_attributes import attributes_of, kept_fields
 from claim_check.messages.delivery import Delivery, OutgoingMessage
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import payload_document, to_document

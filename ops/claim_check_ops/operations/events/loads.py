@@ -29,10 +29,6 @@ OTHER_NAME: Final = "Uploading the file under another name would load them twice
 _ONLY_THE_REST: Final = f"A new event must contain only the remaining items, and go {ONLY_HERE}. {ITEMS_ARE_NOT_ROWS}."
 
 
-def shown_state(row: InboxRow) -> str:
-    return row.display.label
-
-
 def committed_items(row: InboxRow | None) -> int | None:
     """Return the number of items that an unfinished load has committed, or None if there are none."""
     return None if row is None else row.position.items or None

@@ -27,10 +27,6 @@ def tenant_of(row: InboxRow) -> str:
     return row.tenant_id or row.key.partition("#")[2].partition("#")[0]
 
 
-def is_given_up(row: InboxRow) -> bool:
-    return row.is_given_up
-
-
 class EventIds:
     """The IDs that an operator passed. Each can be an event ID, idempotency key, SQS message ID, or row key.
 

@@ -15,10 +15,6 @@ MAY_BE_MOVED: Final = "SQS may have moved an unfinished event's message to the D
 """Only the DLQ can tell, because such a move doesn't change the event's row."""
 
 
-def operator_decision(row: InboxRow) -> str | None:
-    return row.operator_decision
-
-
 def blocks_its_group(failed: InboxRow, settings: ConsumerSettings | IngestSettings) -> bool:
     """Return whether a failed message was rejected or has used up its attempts, and has no DLQ to move to."""
     return not settings.dlq_url and (failed.attempts >= settings.max_attempts or failed.is_rejection)

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from claim_check.errors import InvalidSetting
-from claim_check_ops.cli.dlq import progress_bar
+from claim_check_ops.cli.dlq import sending_progress
 from claim_check_ops.discovery.catalog import Catalog, Target
 from claim_check_ops.operations.dlq.queue import Sample
 from tests.support.dlq_command import FAST, Command
@@ -141,11 +141,11 @@ def test_a_read_that_reaches_its_limit_is_incomplete(world, limit, seen, complet
     assert (sample.seen, sample.complete, sample.counted_all, progress) == (seen, complete, True, [(seen, 3)])
 
 
-def test_the_progress_bar_shows_its_total_on_standard_error(monkeypatch, capsys):
-    for name, value in {"TTY_COMPATIBLE": "1", "TTY_INTERACTIVE": "1", "TERM": "xterm", "COLUMNS": "100"}.items():
-        monkeypatch.setenv(name, value)
-    with progress_bar(7) as show:
+def test_progress_shows_the_total_on_standard_error(monkeypatch, capsys):
+    monkeypatch.setattr("claim_check_ops.shell.terminal.PROGRESS_SECONDS", 0)
+    with sending_progress(7) as show:
         show("sent", 1, 1000)
         show("sent", 2, 1000)
+        show("waiting for outcomes", 0, 0)
     output = capsys.readouterr()
-    assert (output.out, "3/7" in output.err, "2.0 kB" in output.err) == ("", True, True)
+    assert (output.out, output.err.splitlines()[-1]) == ("", "Sent 3 of about 7 messages (waiting for outcomes)")
