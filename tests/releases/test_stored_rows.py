@@ -24,6 +24,7 @@ def recorded(store):
 def check_meaning(row):
     assert row.status is not Status.UNKNOWN
     assert row.kept_message.is_readable or row.kept_message.is_missing
+    assert row.attempts == 0 or not row.is_dead_letter, "so `attempts_made` is the number that were spent"
     assert row.fingerprint == (row.fingerprint_at(row.position) if row.position.loops else row.event_fingerprint)
 
 

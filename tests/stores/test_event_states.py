@@ -52,7 +52,8 @@ def as_reader(database):
 
 def state_in(store, stored_state):
     key = tables.inbox_key(consumer="documents", tenant_id="t-1", idempotency_key=stored_state)
-    store.replace(row_of(stored_state, key=key), guard=None)
+    attempts = 0 if stored_state.startswith(("DEAD", "PARK")) else 2  # dead-lettering resets them
+    store.replace(row_of(stored_state, key=key, attempts=attempts), guard=None)
     states = EventStates(store.state_row, consumer="documents", runtime=ManualClock(NOW).runtime())
     state = states.get(stored_state, tenant_id="t-1")
     return state.status, state.code, state.attempts
