@@ -74,7 +74,7 @@ def _run(account, assembly):
     began = time.monotonic()
     try:
         try:
-            outputs = deploy(account, name, assembly)
+            outputs = deploy(name, assembly)
         except Exception as error:  # noqa: BLE001 - the table reports it
             deployment = Result(deployment.name, FAILED, time.monotonic() - began, str(error))
         else:

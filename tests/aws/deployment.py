@@ -3,12 +3,10 @@
 import os
 import subprocess
 from pathlib import Path
-from types import SimpleNamespace
 
 from botocore.exceptions import ClientError
 
-from claim_check_ops.local.batch_calls import allow_batch_calls
-from claim_check_ops.shell.aws import client, listed
+from claim_check_ops.shell.aws import listed
 from tests.aws.clients import persistent_client
 from tests.aws.output import say
 
@@ -19,14 +17,12 @@ class DeploymentFailed(Exception):
     """The stack wasn't created."""
 
 
-def deploy(account, name, assembly):
+def deploy(name, assembly):
     """Create the stack, and return its outputs."""
     last_line = _run_cdk(assembly, "deploy", name, "--require-approval", "never")
     stack = find_stack(name)
     if stack is None or stack["StackStatus"] != "CREATE_COMPLETE":
         raise DeploymentFailed((stack and _first_failure(stack)) or last_line)
-    if account.is_emulator:
-        allow_batch_calls(SimpleNamespace(enforce_iam=True, iam=client("iam")))
     return {output["OutputKey"].removeprefix("Test"): output["OutputValue"] for output in stack["Outputs"]}
 
 

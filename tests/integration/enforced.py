@@ -30,7 +30,6 @@ from claim_check.spec.object_keys import object_key
 from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check_ops.local import EmbeddedAws
-from claim_check_ops.local.batch_calls import BATCH_CALLS
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
 from tests.support.cloudformation import DeployedStack
 
@@ -201,20 +200,19 @@ def with_destination(variables: Mapping[str, str]) -> Mapping[str, str]:
 
 
 def narrowed(statements: list[Any], number: int, action: str, place: int) -> Iterator[dict[str, Any]]:
-    """Statements without one action on one resource; its batch call goes with it."""
-    gone = {action, BATCH_CALLS.get(action, action)}
+    """Statements without one action on one resource."""
     for at, statement in enumerate(statements):
         actions, resources = _listed(statement["Action"]), _listed(statement["Resource"])
         if at != number:
             yield statement
             continue
-        assert gone <= set(actions), f"{action} is not in statement {number}"
-        kept = [one for one in actions if one not in gone]
+        assert action in actions, f"{action} is not in statement {number}"
+        kept = [one for one in actions if one != action]
         others = [one for index, one in enumerate(resources) if index != place]
         if kept:
             yield {**statement, "Action": kept}
         if others:
-            yield {**statement, "Action": sorted(gone), "Resource": others}
+            yield {**statement, "Action": [action], "Resource": others}
 
 
 def _listed(value: Any) -> list[Any]:

@@ -35,7 +35,6 @@ from claim_check_cdk import (
     WebhookDelivery,
 )
 from claim_check_ops.local import EmbeddedAws
-from claim_check_ops.local.batch_calls import with_batch_calls
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 from claim_check_ops.shell.terminal import iso
 from demo.deployment import is_empty
@@ -181,7 +180,7 @@ class Operator:
 
 
 def policy(statements):
-    return json.dumps(with_batch_calls({"Version": "2012-10-17", "Statement": statements}))
+    return json.dumps({"Version": "2012-10-17", "Statement": statements})
 
 
 @pytest.fixture

@@ -5,36 +5,48 @@ Many tests deploy an app as it was synthesized for AWS. Its assets then get this
 
 import shutil
 import sysconfig
-from functools import partial
+from functools import lru_cache
 from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 from claim_check_ops.local import cloudformation
-from claim_check_ops.local.cloudformation import DeployedStack, DeploymentError, describe, destroy_stack
+from claim_check_ops.local.cloudformation import DeployedStack, DeploymentError, describe
 
 __all__ = ["DeployedStack", "DeploymentError", "deploy_assembly", "describe", "destroy_stack"]
 
 _COMPILED = ("anycrc", "isal")  # chardet works without its compiled modules
+_zipped = cloudformation._zipped
 
 
 def deploy_assembly(aws, assembly, *, stacks=None, timeout=300.0):
-    with patch.object(cloudformation, "_zipped", partial(_zipped_for_this_machine, cloudformation._zipped)):
+    with patch.object(cloudformation, "_zipped", _zipped_for_this_machine):
         return cloudformation.deploy_assembly(aws, assembly, stacks=stacks, timeout=timeout)
 
 
-def _zipped_for_this_machine(zipped, source):
-    root = source / "python" if (source / "python").is_dir() else source  # a layer, or a function
-    if not any(root.glob("isal/*.so")) or any(root.glob(f"isal/*{sysconfig.get_config_var('EXT_SUFFIX')}")):
-        return zipped(source)
+def destroy_stack(aws, name):
+    """Delete a stack, wait for the deletion to finish, and return the final status."""
+    aws.cloudformation.delete_stack(StackName=name)
+    return cloudformation._final_status(aws, name, timeout=300.0)
+
+
+def _zipped_for_this_machine(source):
+    for root in (".", "python"):  # a function, or a layer
+        if all((source / root / name).is_dir() for name in _COMPILED):
+            return _zipped_asset(source, root)
+    return _zipped(source)
+
+
+@lru_cache(maxsize=8)  # an asset's folder is named after its content
+def _zipped_asset(source, root):
     with TemporaryDirectory() as scratch:
         copy = Path(shutil.copytree(source, Path(scratch, "asset"), copy_function=_link))
-        for name in _COMPILED:
-            package = copy / root.relative_to(source) / name
-            shutil.rmtree(package)
-            shutil.copytree(Path(find_spec(name).origin).parent, package, copy_function=_link)
-        return zipped(copy)
+        if not any(copy.glob(f"{root}/isal/*{sysconfig.get_config_var('EXT_SUFFIX')}")):
+            for name in _COMPILED:
+                shutil.rmtree(copy / root / name)
+                shutil.copytree(Path(find_spec(name).origin).parent, copy / root / name, copy_function=_link)
+        return _zipped(copy)
 
 
 def _link(source, target):

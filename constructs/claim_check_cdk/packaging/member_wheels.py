@@ -32,7 +32,6 @@ def wheel_of(member: Path, kept: Path) -> Path:
 
 
 def files_in(wheel: Path) -> list[str]:
-    """Return the paths of a wheel's files."""
     with zipfile.ZipFile(wheel) as archive:
         return archive.namelist()
 

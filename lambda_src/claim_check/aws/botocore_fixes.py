@@ -31,10 +31,7 @@ _WEB_PAGE: Final = re.compile(
 
 
 class UnreadableResponse(HTTPClientError):
-    """The response couldn't be parsed, but the request may have taken effect.
-
-    The error doesn't quote the response body, which can contain payloads.
-    """
+    """The response couldn't be parsed, but the request may have taken effect. Its body may hold payloads."""
 
     fmt = "The response (HTTP {status}) is incomplete, or does not come from an AWS service"
 
@@ -46,7 +43,6 @@ class CheckedParsers(ResponseParserFactory):
     """
 
     def create_parser(self, protocol_name: str) -> Any:
-        """Return a parser that raises `UnreadableResponse` for truncated or non-AWS responses."""
         return _CheckedParser(super().create_parser(protocol_name), is_json=protocol_name.endswith("json"))
 
 
@@ -109,10 +105,7 @@ def connect_per_process(client: Any) -> None:
 
 
 def _set_connections_aside(client: Any) -> list[object]:
-    """Give a client empty connection pools, and return the old pools without closing them.
-
-    Closing the old pools could block on a lock that was inherited from the parent process.
-    """
+    """Give a client empty connection pools. Return the old ones unclosed, as closing could block on a parent's lock."""
     try:
         http_session = client._endpoint.http_session  # noqa: SLF001 - botocore has no public way to replace them
         managers = [http_session._manager, *http_session._proxy_managers.values()]  # noqa: SLF001 - no public API
@@ -138,10 +131,7 @@ def refresh_per_process(credentials: object) -> None:
 
 
 class _RefreshLock:
-    """Replaces the lock that botocore holds while it refreshes credentials.
-
-    Each process gets its own `threading.Lock`, so a forked child never waits for a lock that its parent held.
-    """
+    """Replaces botocore's lock for refreshing credentials, so that a child never waits for one that its parent held."""
 
     def __init__(self) -> None:
         self._lock = PerProcess(threading.Lock)

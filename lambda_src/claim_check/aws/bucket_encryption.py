@@ -88,5 +88,4 @@ class BucketEncryption:
 
 
 def encryption_headers(encryption: Mapping[str, str]) -> dict[str, str]:
-    """Convert the parameters from `BucketEncryption.default_of` to HTTP headers."""
     return {_HEADERS[name]: value for name, value in encryption.items()}

@@ -27,10 +27,7 @@ class SqsQueue:
     """Implements `claim_check.messages.delivery.MessageQueue` on SQS."""
 
     def __init__(self, client: SQSClient, *, polling: SQSClient | None = None) -> None:
-        """Wrap an SQS client from `claim_check.aws.session`.
-
-        ``polling`` is an optional second client for long polling, which needs a longer read timeout.
-        """
+        """Wrap a client from `claim_check.aws.session`. ``polling`` has the read timeout that long polling needs."""
         self._client = client
         self._polling = polling or client
 
@@ -147,7 +144,6 @@ def _entry(message: OutgoingMessage) -> dict[str, Any]:
 
 
 def attributes_of(message: OutgoingMessage) -> dict[str, Any]:
-    """Convert a message's attributes to the format that SQS and SNS expect."""
     attributes = {}
     for name, attribute in message.attributes.items():
         field = "BinaryValue" if isinstance(attribute.value, bytes) else "StringValue"

@@ -11,7 +11,7 @@ from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue, attributes_of, trace_context_kept
 from claim_check.messages.delivery import OutgoingMessage, SendResult
 from claim_check.spec.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TRACEPARENT, EVENT_SOURCE
-from claim_check.telemetry.spans import trace_context
+from claim_check.telemetry import trace_context
 
 _MAX_TRACE_HEADER: Final = 500  # EventBridge rejects the whole call for a longer one
 

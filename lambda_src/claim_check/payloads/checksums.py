@@ -15,12 +15,7 @@ Algorithm: TypeAlias = Literal["SHA256", "CRC64NVME", "CRC32C", "CRC32", "SHA1"]
 
 @dataclass(frozen=True, slots=True)
 class Checksum:
-    """S3's checksum of a whole object, as opposed to a multipart composite checksum (``hash-of-hashes-N``).
-
-    Attributes:
-        algorithm: The algorithm's name in S3.
-        value: The checksum's raw bytes.
-    """
+    """S3's checksum of a whole object, as opposed to a multipart composite checksum (``hash-of-hashes-N``)."""
 
     algorithm: Algorithm
     value: bytes
@@ -37,7 +32,6 @@ class Running(Protocol):
 
 
 def running(algorithm: Algorithm) -> Running:
-    """Return a new incremental checksum for an algorithm."""
     return _MAKERS[algorithm]()
 
 

@@ -51,10 +51,7 @@ _USUAL_RATIO: Final = 4
 
 
 def is_compressed(stored: StoredObject) -> bool:
-    """Return whether an object holds a compressed payload.
-
-    The object's metadata must say so, and the object must be smaller than the uncompressed payload.
-    """
+    """Return whether an object's metadata says that it's compressed, and it's smaller than the payload."""
     return payload_length(stored) != stored.content_length
 
 

@@ -47,14 +47,10 @@ class Download:
         checksum: Checksum | None = None,
         fetch_again: Callable[[], ByteStream] | None = None,
     ) -> None:
-        """Wrap an unread body.
+        """Wrap an unread body, which must have this ``length`` and ``sha256``.
 
-        Args:
-            body: The response body.
-            length: The expected size in bytes.
-            sha256: The expected SHA-256 in hexadecimal, or None if the producer didn't record one.
-            checksum: S3's own checksum, for verifying a payload that has no ``sha256``.
-            fetch_again: Requests the same object again. Without it, the download can't restart.
+        If the producer recorded no ``sha256``, S3's own ``checksum`` is verified instead. ``fetch_again`` requests the
+        same object again. Without it, the download can't restart.
         """
         self.length = length
         self.sha256: str | None = None
@@ -69,7 +65,6 @@ class Download:
 
     @property
     def can_restart(self) -> bool:
-        """Whether the object can be requested again."""
         return self._fetch_again is not None
 
     @property

@@ -82,10 +82,7 @@ class ObjectExists(Exception):
 
 
 class WriteConflict(Exception):
-    """A conditional write raced with another write to the key (HTTP 409 from S3).
-
-    Nothing was written, so the write can be retried.
-    """
+    """A conditional write raced with another (HTTP 409 from S3). Nothing was written, so it can be retried."""
 
 
 class UploadUnconfirmed(PublishError):
@@ -93,10 +90,7 @@ class UploadUnconfirmed(PublishError):
 
 
 class UploadGone(Exception):
-    """A multipart upload no longer exists.
-
-    The upload was aborted, or it was already completed, perhaps by a request whose response was lost.
-    """
+    """A multipart upload was aborted, or was already completed, perhaps by a request whose response was lost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -46,7 +46,6 @@ class ResumingStream:
         self._closed = False
 
     def read(self, size: int, /) -> bytes:
-        """Read up to ``size`` bytes. An empty result means the end of the stream."""
         if self._process == os.getpid():
             try:
                 return self._read_body(size)

@@ -21,11 +21,9 @@ class Amount(NamedTuple):
     disk: int = 0
 
     def at_least(self, other: Amount) -> Amount:
-        """Return the field-by-field maximum of two amounts."""
         return Amount(max(self.memory, other.memory), max(self.disk, other.disk))
 
     def at_most(self, other: Amount) -> Amount:
-        """Return the field-by-field minimum of two amounts."""
         return Amount(min(self.memory, other.memory), min(self.disk, other.disk))
 
 

@@ -89,7 +89,6 @@ class Section(io.RawIOBase):
 
     @property
     def random_access(self) -> bool:
-        """Whether seeking is cheap, so that several parts can be read concurrently."""
         return self._file.random_access
 
     def report(self, on_sent: Callable[[int], object]) -> None:
@@ -101,7 +100,6 @@ class Section(io.RawIOBase):
         return Section(self._file, self.start + part.start, part.content_length, stopped=stopped)
 
     def first(self, length: int) -> Section:
-        """Return a view of the first ``length`` bytes."""
         return Section(self._file, self.start, length)
 
     def readable(self) -> bool:
@@ -153,7 +151,6 @@ class Section(io.RawIOBase):
             yield piece
 
     def content(self) -> bytes:
-        """Read the whole section into memory."""
         return b"".join(self.pieces(self.length))
 
     def check_not_moved(self) -> None:
@@ -169,7 +166,6 @@ class Section(io.RawIOBase):
 
 
 def moved_error() -> PublishError:
-    """Build the error for a file that other code used while the library was reading it."""
     return PublishError(
         "payload: other code moved the file while it was being read. Fix: leave the file alone until it's published, "
         "or open it separately for each event"
@@ -177,12 +173,11 @@ def moved_error() -> PublishError:
 
 
 def section_of(content: bytes) -> Section:
-    """Return a seekable, read-only file object (a `Section`) over all of ``content``, without copying the bytes."""
+    """Return a section over all of ``content``, without copying the bytes."""
     return Section(io.BytesIO(content), 0, len(content))
 
 
 def check_size(size: int, max_bytes: int) -> None:
-    """Raise `EventTooLarge` if a payload's size exceeds ``max_bytes``."""
     if size > max_bytes:
         raise EventTooLarge(
             "payload",

@@ -72,10 +72,7 @@ class PayloadSource:
         return self.section is not None and self.section.random_access
 
     def read(self) -> bytes:
-        """Return the whole payload.
-
-        A small payload comes from the in-memory copy that was hashed, so the result always matches the hash.
-        """
+        """Return the whole payload. A small one comes from the copy that was hashed, so it always matches the hash."""
         if self.content is None and self.section is not None:
             return self.section.content()
         if self.on_progress is not None and self.content:
@@ -83,10 +80,7 @@ class PayloadSource:
         return self.content or b""
 
     def read_at(self, position: int, size: int) -> bytes:
-        """Read up to ``size`` bytes from ``position``, without reporting upload progress.
-
-        ``position`` must be before the payload's end.
-        """
+        """Read up to ``size`` bytes from a position before the end, without reporting upload progress."""
         if self.section is None:
             return (self.content or b"")[position : position + size]
         return self.section.read_at(position, size)
@@ -131,7 +125,6 @@ def opened(
 
 
 def of_bytes(content: bytes) -> PayloadSource:
-    """Bundle bytes with their length and SHA-256, ready to be sent in a single request."""
     return PayloadSource(len(content), hashlib.sha256(content).hexdigest(), content=content)
 
 

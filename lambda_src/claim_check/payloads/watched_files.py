@@ -142,7 +142,7 @@ _DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
 
 
 def may_be_unfinished(file: os.stat_result) -> bool:
-    """Whether this process has a file open for writing or appending, or the system can't tell, as on Windows."""
+    """Whether this process has a file open for writing, or the system can't tell, as on Windows."""
     try:
         import fcntl  # not available on Windows
 

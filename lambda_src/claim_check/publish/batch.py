@@ -1,7 +1,7 @@
 """Publishes a batch of events.
 
-The events are split into *rounds*, which preserve the order within FIFO message groups. Each round is prepared and sent
-in *waves* of up to `WAVE` events.
+A generator is read in *windows*. The events of each are split into *rounds*, which preserve the order within FIFO
+message groups. Each round is prepared and sent in *waves* of up to `WAVE` events.
 """
 
 from __future__ import annotations
@@ -70,7 +70,6 @@ class Batch:
     def publish(
         self, events: Iterable[Event], trace_header: str | None, on_progress: OnBatchProgress | None
     ) -> list[Published | Unpublished]:
-        """Publish the events, and return their results in the same order."""
         if isinstance(events, list | tuple):  # none of the caller's code runs between its events
             window: windows.Window = [(event, event.payload) for event in events]
             for index in overwritten_events(events):
@@ -130,7 +129,6 @@ class Batch:
     def _publish_window(
         self, window: windows.Window, trace_header: str | None, on_progress: OnBatchProgress | None
     ) -> None:
-        """Publish one window, and wait for all of its results."""
         drafts: dict[int, Draft] = {}
         for index, (event, payload) in enumerate(window, start=len(self._results)):
             try:
@@ -160,14 +158,12 @@ class Batch:
             self._settle(sent)
 
     def _send_wave(self, drafts: Sequence[Draft], *, last: bool) -> _Wave:
-        """Prepare events, and start sending their messages."""
         outcomes = list(zip(drafts, self._preparation.prepare_all(drafts, self._threads), strict=True))
         refused = [(draft, outcome) for draft, outcome in outcomes if not isinstance(outcome, Prepared)]
         prepared = [outcome for _, outcome in outcomes if isinstance(outcome, Prepared)]
         return _Wave(refused, self._threads.start(self._sender.send, self._calls(prepared), wait=last))
 
     def _settle(self, wave: _Wave) -> None:
-        """Wait for SQS to respond to a wave, and record each result."""
         failed = wave.refused
         for call in wave.answers():
             for prepared, answer in call:

@@ -35,10 +35,7 @@ class Item:
 
 
 def pack(items: Iterable[Item], limits: Limits = SQS) -> list[list[Item]]:
-    """Pack items into requests in order, filling each request up to its entry and size limits.
-
-    An item that is too large by itself gets its own request, so that the queue accepts or rejects it alone.
-    """
+    """Fill requests with the items, in order. One that's too large gets its own, so that only it is rejected."""
     calls: list[list[Item]] = []
     call_bytes = 0
     for item in items:

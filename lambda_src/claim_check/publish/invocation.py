@@ -131,7 +131,6 @@ def read_object(document: object, *, known: Iterable[str]) -> Mapping[str, Any]:
 
 
 def event_fields(document: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a JSON object's event fields to keyword arguments for `Event`."""
     fields = {name: document[given] for given, name in FIELDS.items() if document.get(given) is not None}
     for name in ID_FIELDS:
         if isinstance(fields.get(name), int):  # the client's JSON library may have rounded it

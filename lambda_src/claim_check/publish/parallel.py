@@ -13,11 +13,7 @@ _Result = TypeVar("_Result")
 
 
 class ParallelCalls:
-    """A thread pool, used as a context manager.
-
-    Exiting the block waits for the pool's calls. If the block raised an exception, calls that haven't started are
-    canceled.
-    """
+    """A thread pool whose ``with`` block waits for its calls. An exception cancels those that haven't started."""
 
     def __init__(self, parallel: int) -> None:
         """Allow up to ``parallel`` concurrent calls. With 1, no threads are used."""
@@ -32,7 +28,6 @@ class ParallelCalls:
             self._pool.shutdown(cancel_futures=kind is not None)
 
     def map(self, function: Callable[[_Item], _Result], items: Sequence[_Item]) -> list[_Result]:
-        """Call a function for each item, and return the results in the same order."""
         return self.start(function, items, wait=True)()
 
     def start(

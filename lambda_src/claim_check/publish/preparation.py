@@ -27,7 +27,7 @@ from claim_check.settings import InlineMode, WireFormat
 from claim_check.spec import object_keys
 from claim_check.spec.limits import KIB, SQS_MAX_ATTRIBUTES
 from claim_check.spec.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, ATTRIBUTE_TRACEPARENT
-from claim_check.telemetry.spans import span, trace_context
+from claim_check.telemetry import span, trace_context
 
 SMALL_BYTES: Final = 16 * KIB
 """The largest inline payload that is prepared on the calling thread instead of in the pool."""
@@ -58,12 +58,7 @@ class Prepared:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
-    """An event whose IDs are assigned, but whose payload isn't stored yet.
-
-    Attributes:
-        payload: The content to publish, or the error that occurred while reading it. When ``publish_batch`` is given a
-            generator, each payload is read as soon as its event is yielded, so reading may already have failed.
-    """
+    """An event whose IDs are assigned. ``payload`` is an error if reading a generator's event has already failed."""
 
     index: int
     event: Event
@@ -95,7 +90,6 @@ class Preparation:
 
     @property
     def fifo(self) -> bool:
-        """Whether the destination is a FIFO queue or topic."""
         return is_fifo(self.queue_url)
 
     def prepare(self, draft: Draft) -> Prepared:
@@ -224,7 +218,6 @@ class Preparation:
         return self.message(draft, claim)
 
     def message(self, draft: Draft, payload: Inline | Claim) -> Prepared:
-        """Build the message for an event, given its inline payload or its claim."""
         event = draft.event
         envelope = Envelope(
             message_id=draft.message_id,
@@ -273,10 +266,7 @@ class Preparation:
             )
 
     def _expected_claim(self, draft: Draft, content_length: int) -> Claim:
-        """Build a placeholder claim, to estimate a message's size before the payload is uploaded.
-
-        The real claim is at most `CLAIM_SLACK_BYTES` longer.
-        """
+        """Build a placeholder claim to estimate a message's size. The real one is up to `CLAIM_SLACK_BYTES` longer."""
         sha256 = "0" * 64
         key = object_keys.object_key(
             tenant_id=draft.event.tenant_id,
@@ -300,10 +290,7 @@ class Preparation:
         return self.size(self.message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
 
     def offload(self, prepared: Prepared) -> Prepared:
-        """Move an inline payload to S3.
-
-        If the upload fails, the payload stays inline, which leaves room for fewer messages in the batch request.
-        """
+        """Move an inline payload to S3. If that fails, it stays inline, and fewer messages fit in the request."""
         if isinstance(prepared.payload, Claim):
             return prepared
         try:

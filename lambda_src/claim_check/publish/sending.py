@@ -10,8 +10,7 @@ from claim_check.errors import PublishError, Unavailable
 from claim_check.messages.delivery import MessageSender, OutgoingMessage, SendResult
 
 if TYPE_CHECKING:
-    from claim_check.retry import Retry
-    from claim_check.runtime import Runtime
+    from claim_check.runtime import Retry, Runtime
 
 
 def send_all(

@@ -22,10 +22,7 @@ Window: TypeAlias = list[tuple[Event, Readable | ClaimCheckError]]
 
 
 def next_window(events: Iterator[Event], cleanup: ExitStack, *, max_bytes: int) -> Window:
-    """Return the next window (chunk) of events, or an empty window if no events are left.
-
-    Before you call this again, publish the window and close ``cleanup``.
-    """
+    """Return the next window, which is empty at the end. Publish it and close ``cleanup`` before the next call."""
     window: Window = []
     cleanup.callback(window.clear)
     handover = Handover(cleanup, max_bytes=max_bytes)

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from botocore.exceptions import ClientError
 
-from claim_check_ops.local.batch_calls import adapt_policies
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION, EmbeddedAws
 from claim_check_ops.local.target import bootstrap_qualifiers
 
@@ -25,7 +24,6 @@ if TYPE_CHECKING:
     from mypy_boto3_cloudformation.type_defs import StackTypeDef
 
 _POLL_SECONDS: Final = 0.05
-_DESTROY_SECONDS: Final = 300.0
 _BOOTSTRAP_VERSION: Final = "100"
 _ZIP_EPOCH: Final = (1980, 1, 1, 0, 0, 0)
 _CAPABILITIES: Final = ("CAPABILITY_IAM", "CAPABILITY_NAMED_IAM", "CAPABILITY_AUTO_EXPAND")
@@ -103,14 +101,7 @@ def deploy_assembly(
     for name in stacks or artifacts:
         template_url = _publish_assets(aws, assembly, artifacts[name])
         deployed[name] = _deploy_stack(aws, name, artifacts[name], template_url, timeout=timeout)
-    adapt_policies(aws)
     return deployed
-
-
-def destroy_stack(aws: EmbeddedAws, name: str) -> str:
-    """Delete a stack, wait for the deletion to finish, and return the final status."""
-    aws.cloudformation.delete_stack(StackName=name)
-    return _final_status(aws, name, timeout=_DESTROY_SECONDS)
 
 
 def describe(aws: EmbeddedAws, name: str) -> DeployedStack:
@@ -134,7 +125,7 @@ def describe(aws: EmbeddedAws, name: str) -> DeployedStack:
 
 def _stack_artifacts(assembly: Path) -> dict[str, dict[str, Any]]:
     """Return the assembly's stack artifacts, keyed by stack name and in dependency order."""
-    artifacts = json.loads((assembly / "manifest.json").read_text(encoding="utf-8"))["artifacts"]
+    artifacts = json.loads((assembly / "manifest.json").read_bytes())["artifacts"]
     ordered: dict[str, dict[str, Any]] = {}
 
     def visit(artifact_id: str) -> None:
@@ -163,9 +154,7 @@ def _stand_in_for_bootstrap(aws: EmbeddedAws, assembly: Path) -> None:
 def _publish_assets(aws: EmbeddedAws, assembly: Path, artifact: Mapping[str, Any]) -> str:
     """Upload the files in a stack's asset manifest, and return the template's URL."""
     template_file = artifact["properties"]["templateFile"]
-    manifest = json.loads(
-        (assembly / template_file.replace(".template.json", ".assets.json")).read_text(encoding="utf-8")
-    )
+    manifest = json.loads((assembly / template_file.replace(".template.json", ".assets.json")).read_bytes())
     template_url = ""
     for asset in manifest["files"].values():
         source = assembly / asset["source"]["path"]
@@ -204,12 +193,11 @@ def _zipped(folder: Path) -> bytes:
     if folder.is_file():
         return folder.read_bytes()
     buffer = io.BytesIO()
-    with zipfile.ZipFile(buffer, "w", compression=zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
+    with zipfile.ZipFile(buffer, "w") as archive:
         for path in sorted(path for path in folder.rglob("*") if path.is_file()):
             entry = zipfile.ZipInfo(path.relative_to(folder).as_posix(), date_time=_ZIP_EPOCH)
             entry.external_attr = (0o755 if path.stat().st_mode & 0o100 else 0o644) << 16
-            entry.compress_type = zipfile.ZIP_DEFLATED
-            archive.writestr(entry, path.read_bytes(), compresslevel=1)
+            archive.writestr(entry, path.read_bytes(), zipfile.ZIP_DEFLATED, compresslevel=1)
     return buffer.getvalue()
 
 
@@ -220,33 +208,17 @@ def _deploy_stack(
         {"ParameterKey": key, "ParameterValue": value}
         for key, value in artifact["properties"].get("parameters", {}).items()
     ]
-    settings: dict[str, Any] = {
-        "StackName": name,
-        "TemplateURL": template_url,
-        "Parameters": parameters,
-        "Capabilities": list(_CAPABILITIES),
-    }
+    deploy: Any = aws.cloudformation.update_stack if _find_stack(aws, name) else aws.cloudformation.create_stack
     try:
-        changed = _create_or_update(aws, settings)
+        deploy(StackName=name, TemplateURL=template_url, Parameters=parameters, Capabilities=_CAPABILITIES)
     except ClientError as error:
-        raise DeploymentError(f"The stack {name} was rejected: {error}") from error
-    if changed:
-        _await_stack(aws, name, timeout=timeout)
+        if "No updates are to be performed" not in str(error):  # CloudFormation has no error code for this case
+            raise DeploymentError(f"The stack {name} was rejected: {error}") from error
+    else:
+        status = _final_status(aws, name, timeout=timeout)
+        if status not in ("CREATE_COMPLETE", "UPDATE_COMPLETE"):
+            raise DeploymentError(f"The stack {name} ended as {status}.\n{_failures(aws, name)}")
     return describe(aws, name)
-
-
-def _create_or_update(aws: EmbeddedAws, settings: Mapping[str, Any]) -> bool:
-    if _find_stack(aws, settings["StackName"]) is None:
-        aws.cloudformation.create_stack(**settings)
-        return True
-    try:
-        aws.cloudformation.update_stack(**settings)
-    except ClientError as error:
-        # CloudFormation has no specific error code for this case.
-        if "No updates are to be performed" in str(error):
-            return False
-        raise
-    return True
 
 
 def _find_stack(aws: EmbeddedAws, name: str) -> "StackTypeDef | None":
@@ -256,12 +228,6 @@ def _find_stack(aws: EmbeddedAws, name: str) -> "StackTypeDef | None":
         if "does not exist" in str(error):
             return None
         raise
-
-
-def _await_stack(aws: EmbeddedAws, name: str, *, timeout: float) -> None:
-    status = _final_status(aws, name, timeout=timeout)
-    if status not in ("CREATE_COMPLETE", "UPDATE_COMPLETE"):
-        raise DeploymentError(f"The stack {name} ended as {status}.\n{_failures(aws, name)}")
 
 
 def _final_status(aws: EmbeddedAws, name: str, *, timeout: float) -> str:

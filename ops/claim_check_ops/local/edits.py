@@ -31,10 +31,7 @@ _NAMED_FILES: Final = 3
 
 
 class Edits:
-    """Watches one project's files for changes.
-
-    Creating an instance also makes the emulator run the latest saved handler code from then on.
-    """
+    """Watches one project's files, and from now on, makes the emulator run the latest saved handler code."""
 
     def __init__(self, aws: EmbeddedAws, project: Path, *, assembly: Path, deploy_command: str) -> None:
         """Start watching the project.
@@ -52,10 +49,7 @@ class Edits:
         self._follow_deployment()
 
     def new_lines(self) -> Iterator[str]:
-        """Yield messages for the user about the files that have changed since the last call.
-
-        A message reports a syntax error, says that the new code is already in use, or suggests a deployment.
-        """
+        """Yield what to tell the user about the files that have changed since the last call."""
         with suppress(OSError, ValueError):  # a synth is rewriting the assembly, so try again on the next call
             self._follow_deployment()
         earlier = self._stamps
@@ -155,10 +149,7 @@ _LIBRARY: Final = "claim_check"
 
 
 def function_sources(aws: EmbeddedAws, assembly: Path) -> dict[str, dict[str, str]]:
-    """Return the source folders of each deployed function that has user code, keyed by function name.
-
-    Each value maps a source folder to that folder's path inside the function's bundle.
-    """
+    """For each deployed function with user code, map its source folders to their paths inside its bundle."""
     stack_named = cache(partial(describe, aws))
     functions = {}
     for stack_name, metadata in _stacks(assembly):

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import json
 import re
-import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
-
-from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.telemetry.tracebacks import folded_traceback
 from claim_check_ops.local.inside.handler_logging import OWN_LOCATION
+from claim_check_ops.local.waiting import repeating
 from claim_check_ops.shell.aws import event_source_mappings
 
 if TYPE_CHECKING:
@@ -45,27 +44,17 @@ _HIDDEN_FIELDS: Final = frozenset(
 """The log fields to omit, because Powertools or the library adds them to every record, or they're shown separately."""
 
 
-@contextmanager
-def followed(aws: EmbeddedAws, show: Callable[[str], object], edits: Edits | None = None) -> Iterator[None]:
+def followed(
+    aws: EmbeddedAws, show: Callable[[str], object], edits: Edits | None = None
+) -> AbstractContextManager[None]:
     """Pass new function logs, and notices about code edits, to ``show`` from a background thread during the block."""
     output = FunctionOutput(aws)
-    ended = threading.Event()
 
     def follow() -> None:
-        while not ended.wait(_EVERY_SECONDS):
-            with suppress(ClientError, BotoCoreError):  # a deployment can delete a resource mid-read
-                for line in edits.new_lines() if edits else ():
-                    show(line)
-                for line in output.new_lines():
-                    show(line)
+        for line in chain(edits.new_lines() if edits else (), output.new_lines()):
+            show(line)
 
-    follower = threading.Thread(target=follow, daemon=True)
-    follower.start()
-    try:
-        yield
-    finally:
-        ended.set()
-        follower.join()
+    return repeating(follow, seconds=_EVERY_SECONDS)
 
 
 class FunctionOutput:

@@ -12,25 +12,18 @@ _LOOPBACK: Final = "127.0.0.1,localhost"
 
 
 def isolated(variables: Mapping[str, str]) -> dict[str, str]:
-    """Return a copy of the environment variables that hides all AWS and CDK settings.
-
-    The copy also makes loopback connections bypass any proxy.
-    """
+    """Return a copy of the environment variables without the AWS and CDK settings, which may name a real account."""
     kept = {name: value for name, value in variables.items() if not name.startswith(("AWS_", "CDK_"))}
-    return kept | {
-        "AWS_CONFIG_FILE": os.devnull,
-        "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
-        "AWS_EC2_METADATA_DISABLED": "true",
-        **proxy_exceptions(variables),
-    }
+    return kept | isolating_variables(variables)
 
 
-def proxy_exceptions(variables: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables that add loopback to the hosts that the user reaches without a proxy."""
+def isolating_variables(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that hide AWS's files and metadata, and add loopback to the hosts without a proxy."""
     hosts = variables.get("no_proxy") or variables.get("NO_PROXY") or _LOOPBACK
     if hosts != "*" and _LOOPBACK not in hosts:
         hosts += f",{_LOOPBACK}"
-    return {"NO_PROXY": hosts, "no_proxy": hosts}
+    files = {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
+    return files | {"AWS_EC2_METADATA_DISABLED": "true", "NO_PROXY": hosts, "no_proxy": hosts}
 
 
 @contextmanager

@@ -4,22 +4,19 @@ from __future__ import annotations
 
 import json
 import os
-import threading
 from collections import Counter
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from claim_check.aws.session import shared
-from claim_check.errors import ClaimCheckError
 from claim_check.messages.delivery import queue_name
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check_ops.local.embedded_aws import EmbeddedAws, metric_documents
 from claim_check_ops.local.inside.answers import CALL_COUNTS
 from claim_check_ops.local.isolation import replace_environment
+from claim_check_ops.local.waiting import repeating
 from claim_check_ops.shell.aws import event_source_mappings, find_queue, listed
 
 _EVERY_SECONDS: Final = 5
@@ -45,23 +42,11 @@ def monitored(aws: EmbeddedAws) -> Iterator[str]:
     from claim_check_ops.ui.server import serve  # other commands don't need Flask
 
     before = dict(os.environ)
-    ended = threading.Event()
-    metrics = QueueMetrics(aws)
-
-    def emit() -> None:
-        while not ended.wait(_EVERY_SECONDS):
-            with suppress(ClaimCheckError, ClientError, BotoCoreError):  # a deployment can delete a resource mid-read
-                metrics.emit()
-
     _use(aws.process_environment())  # first, because removing a variable crashes a thread that's creating a client
-    emitter = threading.Thread(target=emit, daemon=True)
-    emitter.start()
     try:
-        with serve(local=True) as address:
+        with repeating(QueueMetrics(aws).emit, seconds=_EVERY_SECONDS), serve(local=True) as address:
             yield address
     finally:
-        ended.set()
-        emitter.join()
         _use(before)
 
 

@@ -108,16 +108,9 @@ class EmbeddedPostgres:
 
 @contextmanager
 def local_database(aws: EmbeddedAws) -> Iterator[str]:
-    """Run a PostgreSQL server with the library's tables until the block ends. This also clears ``PGHOSTADDR``.
+    """Run a PostgreSQL server with the library's tables, and yield its URL. This also clears ``PGHOSTADDR``.
 
-    Args:
-        aws: The emulator whose Secrets Manager stores the credentials, in the format that RDS uses.
-
-    Returns:
-        The database's URL.
-
-    Raises:
-        EmbeddedAwsError: PostgreSQL couldn't be installed or started.
+    The emulator's Secrets Manager gets the credentials, in the format that RDS uses.
     """
     from claim_check.sql import connecting as postgres  # slow to import, and only needed with --postgres
     from claim_check.sql.migrations import migrate
@@ -174,11 +167,7 @@ def new_server_folder() -> Path:
 
 
 def programs_folder() -> Path:
-    """Return the folder that contains ``initdb`` and ``pg_ctl``, installing PostgreSQL first if the machine has none.
-
-    Raises:
-        EmbeddedAwsError: PostgreSQL couldn't be installed.
-    """
+    """Return the folder that contains ``initdb`` and ``pg_ctl``, installing PostgreSQL if the machine has none."""
     own = next(filter(_can_serve, _folders_of_machine()), None)
     if own is not None:
         return own

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from claim_check_ops.local.embedded_aws import EmbeddedAws
 from claim_check_ops.local.installation import EmbeddedAwsError
-from claim_check_ops.local.isolation import proxy_exceptions
+from claim_check_ops.local.isolation import isolating_variables
 from claim_check_ops.local.target import Target
 
 FILE: Final = Path(".local") / "aws.json"
@@ -24,14 +24,7 @@ class NotRunning(Exception):
 
 @contextmanager
 def announce(environment: Mapping[str, str], file: Path = FILE) -> Iterator[None]:
-    """Record the running emulator in ``file`` for the duration of a ``with`` block.
-
-    The file holds this process's ID and the emulator's environment variables, so that ``claim-check --local`` can find
-    the emulator. The file is removed on exit.
-
-    Raises:
-        EmbeddedAwsError: Another emulator was started in this folder and is still running.
-    """
+    """Record this process's ID and the emulator's variables in ``file`` during the block, unless another one runs."""
     if other := _running(file):
         raise EmbeddedAwsError(
             f"Process {other['pid']} is already running an emulator for {Path.cwd()}. Fix: use it, or stop it first."
@@ -126,18 +119,15 @@ class RunningAws(EmbeddedAws):
 
     @property
     def endpoint_url(self) -> str:
-        """The endpoint URL for all AWS services."""
         return self._variables["AWS_ENDPOINT_URL"]
 
     @property
     def ca_bundle(self) -> Path | None:
-        """The path of the certificate that clients must trust, or None if TLS is off."""
         return Path(self._variables["AWS_CA_BUNDLE"]) if self.enforce_iam else None
 
     @property
     def folder(self) -> Path:
-        """The emulator's temporary folder."""
         return Path(self._variables["CDK_HOME"]).parent
 
     def _environment_for(self, inherited: Mapping[str, str]) -> dict[str, str]:
-        return self._variables | proxy_exceptions(inherited)
+        return self._variables | isolating_variables(inherited)

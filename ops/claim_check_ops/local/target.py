@@ -25,11 +25,7 @@ class OtherTargetError(EmbeddedAwsError):
     """The app's stacks target a different account or Region than the emulator's."""
 
     def __init__(self, targets: dict[str, Target], current: Target, warning: Sequence[str] = ()) -> None:
-        """Build an error message that lists the account and Region of each stack.
-
-        ``current`` is the emulator's account and Region. The ``wanted`` attribute is set to the first value in
-        ``targets`` that differs from ``current``. The message starts with the lines of ``warning``.
-        """
+        """List each stack's target, after the lines of ``warning``. ``wanted`` is the first that isn't ``current``."""
         stacks = "".join(f"  {stack}: {target}\n" for stack, target in targets.items())
         message = (
             f"The emulator supports one account and Region at a time, currently {current}. The stacks need:\n{stacks}"
@@ -77,10 +73,7 @@ def stage_warning(assembly: Path) -> list[str]:
 
 
 def missing_lookups(assembly: Path) -> dict[str, str | None]:
-    """Return the context lookups that are missing from ``cdk.context.json``.
-
-    The result maps each lookup's key to the account that the lookup queries.
-    """
+    """Return the account to query for each context lookup that is missing from ``cdk.context.json``."""
     return {lookup["key"]: lookup["props"].get("account") for lookup in _manifest(assembly).get("missing", [])}
 
 

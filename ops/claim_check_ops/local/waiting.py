@@ -1,8 +1,14 @@
-"""Polls for a condition, with a timeout."""
+"""Polls for a condition, or repeats a call in the background."""
 
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import TypeVar
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.errors import ClaimCheckError
 
 _Value = TypeVar("_Value")
 
@@ -27,3 +33,22 @@ def wait_until(
             raise TimeoutError(f"Timed out after {timeout:.15g} s waiting for {what}.")
         time.sleep(interval)
     return value
+
+
+@contextmanager
+def repeating(call: Callable[[], object], *, seconds: float) -> Iterator[None]:
+    """Make a call on a background thread at this interval, until the block ends."""
+    ended = threading.Event()
+
+    def repeat() -> None:
+        while not ended.wait(seconds):
+            with suppress(ClaimCheckError, ClientError, BotoCoreError):  # a deployment can delete a resource mid-read
+                call()
+
+    thread = threading.Thread(target=repeat, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        ended.set()
+        thread.join()

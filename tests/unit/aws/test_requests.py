@@ -12,7 +12,7 @@ from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.errors import PublishError, TransactionLimit
 from claim_check.messages.event import has_encoded_json
-from claim_check.retry import Retry
+from claim_check.runtime import Retry
 from claim_check.settings import ProducerSettings
 from claim_check.testing import run
 from tests.support.scripted_aws import scripted_aws

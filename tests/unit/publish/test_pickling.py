@@ -9,7 +9,7 @@ import pytest
 
 import claim_check
 from claim_check import Event, Producer, Published, Unpublished, errors
-from claim_check.consume.retry_time import ScheduledRetry
+from claim_check.consume.policy import ScheduledRetry
 from claim_check.foreign import RawMessage
 from claim_check.messages.event import has_encoded_json
 from claim_check.payloads.room import StartOver

@@ -10,7 +10,7 @@ from claim_check.aws import session
 from claim_check.errors import PublishError, Unavailable
 from claim_check.messages.delivery import OutgoingMessage
 from claim_check.publish.sending import send_all
-from claim_check.retry import DEDUPLICATION_SECONDS, LONGEST_CALL_SECONDS, Retry
+from claim_check.runtime import DEDUPLICATION_SECONDS, LONGEST_CALL_SECONDS, Retry
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.queue import InMemoryQueues

@@ -11,7 +11,7 @@ from claim_check.outbox.relay import Relay
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
 from claim_check.publish.sender import Published
-from claim_check.retry import Retry
+from claim_check.runtime import Retry
 from claim_check.settings import ConsumerSettings, ProducerSettings, UploadSettings
 from claim_check.testing.clock import ManualClock
 from claim_check.worker.loop import Worker

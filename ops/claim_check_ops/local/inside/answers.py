@@ -105,6 +105,24 @@ def reject_missing_keys(dynamodb: Any) -> None:
     dynamodb._key_type_mismatch_reason = mismatch
 
 
+def match_policies_as_aws(evaluator: Any) -> None:
+    """Authorize an SQS or SNS batch call as its single-message action, and accept a secret's name for its ARN.
+
+    Batch calls have no IAM actions of their own, but MiniStack checks the call's name, which a correct policy never
+    contains. And its ``Ref`` to a secret returns the name, where AWS returns the ARN.
+    """
+    action_matches, resource_matches = evaluator._action_matches, evaluator._resource_matches
+
+    def match_action(action: str, *listed: list[str]) -> Any:
+        return action_matches(action.removesuffix("Batch") if action.startswith(("sqs:", "sns:")) else action, *listed)
+
+    def match_resource(arn: str, resources: list[str], not_resources: list[str]) -> Any:
+        secrets = [f"arn:aws:secretsmanager:*:*:secret:{name}*" for name in resources if ":" not in name]
+        return resource_matches(arn, [*resources, *secrets], not_resources)
+
+    evaluator._action_matches, evaluator._resource_matches = match_action, match_resource
+
+
 def use_role_as_principal(evaluator: Any, iam: Any) -> None:
     """Set ``aws:PrincipalArn`` to the caller's role, as AWS does.
 

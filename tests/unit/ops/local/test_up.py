@@ -134,7 +134,9 @@ def test_local_deploy_reuses_the_options_of_local_up_and_ignores_the_shell(varia
     shell = {"AWS_PROFILE": "production", "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "true", "CDK_DEFAULT_ACCOUNT": "2"}
     with running.announce(variables):
         assert CliRunner().invoke(app, ["local", "deploy"], env=shell).stdout == "Deployed.\n"
-    assert deployments == [(tmp_path.resolve() / "shop", CONTEXT, variables, "aws://1/eu-west-1")]
+    hiding = {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
+    settings = variables | hiding | {"AWS_EC2_METADATA_DISABLED": "true"}
+    assert deployments == [(tmp_path.resolve() / "shop", CONTEXT, settings, "aws://1/eu-west-1")]
 
 
 def why_not_deployed():
