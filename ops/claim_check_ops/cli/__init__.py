@@ -1,5 +1,6 @@
 """Assembles the ``claim-check`` CLI from the modules that define its commands."""
 
+import re
 from functools import cached_property
 from importlib.metadata import version
 from typing import Annotated, Any, Final
@@ -29,9 +30,8 @@ from claim_check_ops.cli.global_options import Debug, GlobalOptions, Local, Prof
 from claim_check_ops.discovery.inventory import new_inventory
 from claim_check_ops.plan import plan
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.help_text import use_usual_notation
-from claim_check_ops.shell.options import CheckedNames, SharedNames
-from claim_check_ops.shell.windows_paths import WindowsPaths
+from claim_check_ops.shell.options import CheckedNames
+from claim_check_ops.shell.windows_paths import expand_paths_on_windows
 
 _SECTIONS: Final = {
     "Build": {
@@ -62,18 +62,35 @@ _SECTIONS: Final = {
 """The command list in ``--help``: a summary of each command, with the most used ones first in each section."""
 
 
-class _Commands(GlobalOptions, SharedNames, CheckedNames, WindowsPaths):
+def _adapt(group: Any, command: Any) -> None:
+    """Give a command, and its subcommands, what all commands have in common."""
+    pass_down(group, command)
+    expand_paths_on_windows(command)
+    options = {option: parameter for parameter in command.params for option in parameter.opts}
+    if "--consumer" in options and "--pipeline" not in options:  # a pipeline has the same name as its consumer
+        options["--consumer"].opts.append("--pipeline")
+    command.short_help = command.help.partition("\n")[0]  # or Typer would cut it off
+    command.help = re.sub(r"\n+- ", "\n\n- ", command.help.replace("\n  ", " "))  # or it would join a list's items
+    for subcommand in vars(command).get("commands", {}).values():  # vars() avoids loading a lazy group
+        _adapt(command, subcommand)
+
+
+class _Commands(GlobalOptions, CheckedNames):
     """The top-level ``claim-check`` group, which arranges its commands into the sections of ``--help``."""
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
+        for command in self.commands.values():
+            _adapt(self, command)
+
+    def main(self, *arguments: Any, **settings: Any) -> Any:
+        settings["windows_expand_args"] = False  # see `expand_paths_on_windows`
+        return super().main(*arguments, **settings)
+
+    def format_commands(self, _: Any, formatter: Any) -> None:
         for section, summaries in _SECTIONS.items():
-            for name, summary in summaries.items():
-                command: Any = self.commands.pop(name)
-                command.rich_help_panel = section
-                command.short_help = summary
-                self.commands[name] = command  # typer lists commands in the order of this mapping
-        use_usual_notation(self)
+            with formatter.section(section):
+                formatter.write_dl(list(summaries.items()))
 
 
 class _LocalCommands(TyperGroup):
@@ -90,8 +107,7 @@ class _LocalCommands(TyperGroup):
         local_app.rich_markup_mode = app.rich_markup_mode
         commands = typer.main.get_group(local_app).commands
         for command in commands.values():
-            pass_down(self, command)
-            use_usual_notation(command)
+            _adapt(self, command)
         return commands
 
 
@@ -100,7 +116,7 @@ app = typer.Typer(
     cls=_Commands,
     no_args_is_help=True,
     pretty_exceptions_show_locals=False,
-    rich_markup_mode="markdown",
+    rich_markup_mode=None,  # Rich's table of options cuts off their names in a narrow terminal
 )
 app.add_typer(db.app, name="db")
 app.add_typer(dlq.app, name="dlq")

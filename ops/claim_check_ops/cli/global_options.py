@@ -7,8 +7,9 @@ collected from all levels, and applied just before the innermost command runs.
 import copy
 import os
 import re
-from collections.abc import Callable
-from contextlib import ExitStack
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -19,12 +20,13 @@ from claim_check.aws.session import shared
 from claim_check.errors import InvalidSetting
 from claim_check.spec.environment import reject_retired_variables
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.aws import new_session
-from claim_check_ops.shell.debug import print_requests
+from claim_check_ops.shell.aws import new_session, without_credentials
 from claim_check_ops.shell.interruptions import reporting_interruption
 from claim_check_ops.shell.process import owns_process
 from claim_check_ops.shell.profiles import chosen_account, exported_profile
+from claim_check_ops.shell.progress_line import progress_hidden
 from claim_check_ops.shell.running_command import RunningCommand, running
+from claim_check_ops.shell.text import printable
 
 _WITH_VALUE: Final = ("--profile", "--region")
 _FLAGS: Final = ("--local", "--debug", *_WITH_VALUE)
@@ -62,12 +64,7 @@ Debug = Annotated[
 
 
 class GlobalOptions(TyperGroup):
-    """The top-level command group, extended so that all of its commands accept and apply the global options."""
-
-    def __init__(self, **settings: Any) -> None:
-        super().__init__(**settings)
-        for command in self.commands.values():
-            pass_down(self, command)
+    """A top-level command group that also accepts its global options between a subgroup and its command."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Turn ``dlq --local delete`` into ``dlq delete --local``, so that the checks of its options find it."""
@@ -81,15 +78,13 @@ class GlobalOptions(TyperGroup):
 
 
 def pass_down(group: Any, command: Any) -> None:
-    """Give a group's global options to one of its commands, and to that command's subcommands."""
+    """Give a group's global options to one of its commands."""
     for parameter in group.params:
         if parameter.opts[0] in _FLAGS:
             inherited = copy.copy(parameter)
             inherited.hidden = True
             inherited.expose_value = False
             command.params.append(inherited)
-    for subcommand in vars(command).get("commands", {}).values():  # vars() avoids loading a lazy group
-        pass_down(command, subcommand)
     if not isinstance(command, TyperGroup):
         command.invoke = partial(_invoke, command.invoke)
 
@@ -124,7 +119,8 @@ def _apply(context: typer.Context, changes: ExitStack) -> RunningCommand:
     elif profile or region:
         changes.enter_context(chosen_account(profile, region, runs_handler=root.invoked_subcommand == "worker"))
     if _given(context, "--debug"):
-        changes.enter_context(new_session(print_requests))
+        hook: Any = _print_request
+        changes.enter_context(new_session(lambda session: session.register("response-received", hook)))
 
     profile = profile or exported_profile()
     if profile:  # in another shell, the profile alone would select its own Region
@@ -159,3 +155,29 @@ def _by_flag(context: typer.Context) -> dict[str, object]:
         options |= dict.fromkeys(parameter.opts, value)
         options |= dict.fromkeys(parameter.secondary_opts, not value)
     return options
+
+
+def _print_request(
+    *,
+    event_name: str,
+    context: Mapping[str, Any],
+    parsed_response: Mapping[str, Any] | None,
+    exception: Exception | None,
+    **_: object,
+) -> None:
+    """Print the outcome of one attempt. Unlike botocore's log, this has no headers or bodies."""
+    operation = event_name.partition(".")[2]
+    outcome = type(exception).__name__ if parsed_response is None else _outcome(parsed_response)
+    line = printable(f"debug: {operation} {context.get('client_region')} {outcome}")
+    with suppress(OSError), progress_hidden():  # a closed pipe must not fail a request that AWS has carried out
+        sys.stderr.write(f"{line}\n")
+
+
+def _outcome(response: Mapping[str, Any]) -> str:
+    metadata = response.get("ResponseMetadata", {})
+    status = f"{metadata.get('HTTPStatusCode')} {metadata.get('RequestId') or '-'}"
+    error = response.get("Error", {})
+    code = str(error.get("Code") or "")
+    if not code or code.isdecimal():  # without a code from AWS, botocore's message is the response's body
+        return status
+    return without_credentials(f"{status} {code}: {error.get('Message') or '-'}")

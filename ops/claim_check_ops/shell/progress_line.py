@@ -1,8 +1,8 @@
 """Draws the CLI's spinners and progress bars, without hiding any other output.
 
-Rich's own displays move the cursor up, and erase whatever has been printed there, including prompts and the lines that
-``tee`` passes on. This one never leaves the cursor's line, so it can't erase a finished line. To spare a prompt, it
-starts only once the work advances, and isn't drawn while the terminal is reading a secret.
+Rich's `Live` erases botocore's prompt for a new MFA code, and can take finished lines with it when it moves the cursor
+up. This display never leaves the cursor's line. To spare a prompt, it starts only once the work advances, and isn't
+drawn while the terminal is reading a secret.
 """
 
 from __future__ import annotations
