@@ -16,7 +16,7 @@ from claim_check.aws.session import shared
 from claim_check.messages.delivery import queue_name
 from claim_check.settings import ConsumerSettings
 from claim_check.sql import Database, PostgresInbox
-from claim_check_ops.cli.dlq.inspecting import DEFAULT_SAMPLE
+from claim_check_ops.operations.dlq.listing import DEFAULT_SAMPLE
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
-from claim_check_ops.cli.send import File, Sent, send_files
+from claim_check_ops.operations.send import File, Sent, send_files
 from tests.support.fakes.telemetry import RecordedTelemetry
 
 STANDARD = "https://sqs/0/documents"
