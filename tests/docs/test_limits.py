@@ -8,11 +8,9 @@ import pytest
 from aws_cdk.assertions import Match, Template
 
 from claim_check.dynamodb import items, reads
-from claim_check.handler import races
+from claim_check.handler import commit
 from claim_check.handler.loads import items as load_items
-from claim_check.handler.loads import size as load_size
-from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES
-from claim_check.inbox.message_copies import COPY_BYTES
+from claim_check.inbox.kept_messages import COPY_BYTES, KEPT_MESSAGE_BYTES
 from claim_check.messages import event
 from claim_check.publish import invocation, windows
 from claim_check.rows import header
@@ -69,11 +67,11 @@ CONSTANTS = {
     "Writes in a DynamoDB transaction": (limits.TRANSACTION_MAX_ITEMS - 1, limits.TRANSACTION_MAX_BYTES / 1e6),
     "DynamoDB item": (limits.DYNAMODB_MAX_ITEM_BYTES / KIB, items.MAX_DIGITS),
     "Attributes of an item that `tx.get` compares": (reads.MAX_ATTRIBUTES,),
-    "Handler calls per attempt when an item from `tx.get` keeps changing": (races.MAX_CALLS,),
+    "Handler calls per attempt when an item from `tx.get` keeps changing": (commit.MAX_CALLS,),
     "Rejects of one file": (limits.DEFAULT_MEMORY_MIB - limits.FUNCTION_BASE_MEMORY_MIB,),
     "Length of a row": (limits.MAX_ROW_CHARACTERS,),
     "Gzip file after decompression": (limits.GZIP_ROWS_BYTES / MIB, limits.GZIP_ROWS_RATIO),
-    "Batch in a load": (load_size.MAX_ITEMS, load_items.MAX_BYTES / MIB, load_size.BATCH_SECONDS),
+    "Batch in a load": (load_items.MAX_ITEMS, load_items.MAX_BYTES / MIB, load_items.BATCH_SECONDS),
     "Message kept for `claim-check inbox rerun`": (KEPT_MESSAGE_BYTES / KIB,),
     "Age at which reconciliation checks a payload": (limits.RECONCILE_GRACE_SECONDS / DAY_SECONDS,),
     "Upload size": (limits.S3_MAX_SINGLE_PUT_BYTES / GIB,),

@@ -25,6 +25,7 @@ from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.mapped_functions import LAMBDA_DEFAULT_SECONDS
 from claim_check_cdk.rules.resource_policies import covers, listed
 from claim_check_cdk.rules.template import Templates
+from claim_check_cdk.stores.exclusive import use_alone
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
 _ALLOW: Final = "Allow"
@@ -83,6 +84,19 @@ def note_unused_size(consumer: QueueConsumer, function: lambda_.IFunction) -> No
             f"MiB of temporary storage, although '{function.node.path}' is larger. To let them use the rest, pass "
             f"{' and '.join(arguments)} to the pipeline too.",
         )
+
+
+def reserve_function(pipeline: Construct, function: lambda_.IFunction, *, fix: str) -> None:
+    """Reserve a function for a pipeline, because a second pipeline would overwrite its environment variables."""
+    use_alone(
+        pipeline,
+        "function",
+        function,
+        argument="function",
+        value=f"'{function.node.path}'",
+        limit="already uses it, and a function can hold the settings of only one pipeline",
+        fix=fix,
+    )
 
 
 def set_environment(

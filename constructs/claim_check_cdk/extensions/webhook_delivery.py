@@ -34,7 +34,8 @@ from claim_check_cdk.base.validation import Mistakes, describe, is_imported
 from claim_check_cdk.consumers.consumer_function import set_environment
 from claim_check_cdk.consumers.props import HandlerProps
 from claim_check_cdk.functions.claim_check_function import reject_own_options
-from claim_check_cdk.pipeline.claim_check_pipeline import WEBHOOK_HANDLER, ClaimCheckPipeline
+from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
+from claim_check_cdk.pipeline.environment import WEBHOOK_HANDLER
 from claim_check_cdk.pipeline.props import EventProps
 from claim_check_cdk.policies.service_access import grant_key
 from claim_check_cdk.queues.message_queue import MessageQueue
@@ -140,9 +141,6 @@ class WebhookDelivery(Construct):
                 between them, because SQS can't hide a message for much longer.
             allow_private: Whether to allow endpoints with private IP addresses.
             props: The options in `WebhookProps`.
-
-        Raises:
-            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id)
         delays: Sequence[int] = WEBHOOK_DELAYS

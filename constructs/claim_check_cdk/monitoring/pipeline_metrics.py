@@ -45,35 +45,23 @@ class PipelineMetrics(Construct):
     def metric_processed(self, **options: Unpack[MetricOptions]) -> cloudwatch.Metric:
         """Return the metric for committed messages, excluding duplicates. Defaults to the sum over 5 minutes.
 
-        Args:
-            options: CDK ``MetricOptions`` that override the defaults, such as ``period``, ``statistic``, or ``label``.
+        Each ``metric_*`` method takes the CDK's ``MetricOptions``, such as ``period``, ``statistic``, or ``label``.
         """
         return _with_options(service_metrics(self.service).metric(Metric.PROCESSED), self, options)
 
     def metric_retried(self, **options: Unpack[MetricOptions]) -> cloudwatch.Metric:
-        """Return the metric for failed attempts that will be retried. Defaults to the sum over 5 minutes.
-
-        Args:
-            options: The same options as for `metric_processed`.
-        """
+        """Return the metric for failed attempts that will be retried. Defaults to the sum over 5 minutes."""
         return _with_options(service_metrics(self.service).metric(Metric.RETRIED), self, options)
 
     def metric_dead_lettered(self, **options: Unpack[MetricOptions]) -> cloudwatch.Metric:
         """Return the metric for messages that the consumer dead-lettered. Defaults to the sum over 5 minutes.
 
         It doesn't count messages that SQS itself moved to the DLQ.
-
-        Args:
-            options: The same options as for `metric_processed`.
         """
         return _with_options(service_metrics(self.service).metric(Metric.DEAD_LETTERED), self, options)
 
     def metric_backlog(self, **options: Unpack[MetricOptions]) -> cloudwatch.Metric:
-        """Return the metric for messages waiting in the queue. Defaults to the maximum over 5 minutes.
-
-        Args:
-            options: The same options as for `metric_processed`.
-        """
+        """Return the metric for messages waiting in the queue. Defaults to the maximum over 5 minutes."""
         queue = self.queue.queue
         return _with_options(queue_metrics(queue).metric(MESSAGES_VISIBLE, "Maximum"), queue.stack, options)
 

@@ -86,13 +86,20 @@ class PipelineProps(ConsumerProps, EventProps, total=False):
 
 
 def check_props(
-    mistakes: Mistakes, props: PipelineProps, queue: PipelineQueue, *, has_handler: bool, isolate_tenants: bool
+    mistakes: Mistakes,
+    props: PipelineProps,
+    queue: PipelineQueue,
+    name: str,
+    handler: str | None,
+    *,
+    isolate_tenants: bool,
 ) -> None:
     """Report the options that are malformed, have no effect, or contradict each other."""
+    mistakes.require_name("consumer_name", name, "pass consumer_name; it defaults to the construct ID")
     _check_accepted(mistakes, props)
     check_event_source_options(mistakes, props.get("event_source_options") or {})
     of_function = ("handler_package", "handler_environment", "requirements_lock", "function_options")
-    if not has_handler and any(map(props.get, of_function)):
+    if handler is None and any(map(props.get, of_function)):
         fix = "pass handler, or configure your own function and pass that to add_consumer()"
         mistakes.add("handler", None, "is required when you pass arguments that configure its function", fix)
     foreign = props.get("foreign")

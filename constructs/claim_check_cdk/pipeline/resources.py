@@ -1,0 +1,59 @@
+"""Creates each of a pipeline's resources from its options, unless the app has passed one of its own."""
+
+from __future__ import annotations
+
+from aws_cdk import Duration
+from constructs import Construct
+
+from claim_check_cdk.base.durations import DAY
+from claim_check_cdk.buckets.existing_bucket import ExistingPayloadBucket
+from claim_check_cdk.buckets.payload_bucket import PayloadBucket
+from claim_check_cdk.consumers.queue_consumer import QueueConsumer
+from claim_check_cdk.monitoring.pipeline_alarms import NoAlarms, PipelineAlarms
+from claim_check_cdk.parts import PipelineBucket, PipelineInbox
+from claim_check_cdk.pipeline.props import PipelineProps
+from claim_check_cdk.queues.retained_for_queues import RetentionTerms
+from claim_check_cdk.stores.inbox_table import inbox_for
+from claim_check_cdk.stores.postgres_store import PostgresStore
+
+
+def make_bucket(pipeline: Construct, props: PipelineProps) -> PipelineBucket:
+    """Return the given bucket construct, or else one around the given S3 bucket or a new one."""
+    given = props.get("bucket")
+    if isinstance(given, PipelineBucket):
+        return given
+    kind = PayloadBucket if given is None else ExistingPayloadBucket
+    key = props.get("encryption_key")
+    return kind(
+        pipeline, "Bucket", bucket=given, encryption_key=key, access_logs_bucket=props.get("access_logs_bucket")
+    )
+
+
+def make_inbox(pipeline: Construct, props: PipelineProps) -> PipelineInbox:
+    """Return the given inbox construct, or else one around the given table or database, or a new table."""
+    given = props.get("store") or props.get("inbox")
+    return given if isinstance(given, PipelineInbox) else inbox_for(pipeline, given, props.get("encryption_key"))
+
+
+def make_alarms(consumer: QueueConsumer, service: str, inbox: PipelineInbox, terms: RetentionTerms) -> PipelineAlarms:
+    """Create the alarms, with thresholds that follow from the queue's retention plan."""
+    if not consumer.props.get("alarms"):
+        return NoAlarms(consumer.scope, "Alarms")
+    queue = consumer.queue
+    plan = queue.retention_plan(terms)
+    blocks = queue.queue.fifo and queue.dead_letter_queue is None
+    return PipelineAlarms(
+        consumer.scope,
+        "Alarms",
+        service=service,
+        dead_letter_queue=queue.dead_letter_queue,
+        queue=queue.queue,
+        retention=Duration.seconds(plan.source),
+        blocking_retention=Duration.seconds(plan.source) if blocks else None,
+        inbox_table=None if isinstance(inbox.table, PostgresStore) else inbox.table,
+        max_age=Duration.seconds(consumer.alarm_age(plan.source)),
+        retry_for=Duration.seconds(consumer.retries.seconds),
+        # The retention plan guarantees this much remaining time, even for a message received as late as possible.
+        least_payload_retention=Duration.seconds(max(DAY, plan.pass_seconds - plan.delivery - plan.source)),
+        topic=consumer.props.get("alarm_topic"),
+    )
