@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from importlib import metadata
 from typing import Any, Final
 
@@ -60,35 +60,6 @@ def add_stack_dependency(stack: cdk.Stack, target: cdk.Stack, reason: str) -> No
         stack.add_stack_dependency(target, reason)
     else:
         stack.add_dependency(target, reason)
-
-
-def stable_lazy(produce: Callable[[], object]) -> cdk.IResolvable:
-    """Return a token that calls ``produce`` when it's resolved, and keeps the first result that isn't None."""
-    if _IS_OLD_CDK:
-        # `Lazy.any` passes an argument that its interface doesn't declare, which the jsii of an older app rejects.
-        return cdk.Lazy.uncached_any(_CachingProducer(produce))
-    return cdk.Lazy.any(_Producer(produce))
-
-
-@jsii.implements(cdk.IStableAnyProducer)
-class _Producer:
-    def __init__(self, produce: Callable[[], object]) -> None:
-        self._produce = produce
-
-    def produce(self) -> object:
-        return self._produce()
-
-
-@jsii.implements(cdk.IAnyProducer)
-class _CachingProducer:
-    def __init__(self, produce: Callable[[], object]) -> None:
-        self._produce = produce
-        self._value: object = None
-
-    def produce(self, context: cdk.IResolveContext) -> object:  # noqa: ARG002 - the CDK defines the signature
-        if self._value is None:
-            self._value = self._produce()
-        return self._value
 
 
 def auto_delete_objects(bucket: s3.Bucket, resource: s3.CfnBucket) -> None:

@@ -31,47 +31,17 @@ class Severity(Enum):
     INFO = auto()
 
 
-_WARNINGS: Final = frozenset(
-    {
-        "access-logs",
-        "archive-lifecycle",
-        "asset-size",
-        "consumer-environment",
-        "cors",
-        "database-network",
-        "dependencies",
-        "handler-table",
-        "idle-alias",
-        "imported-bucket",
-        "imported-queue",
-        "imported-table",
-        "key-policy",
-        "new-account-memory",
-        "producer-environment",
-        "proxy-connections",
-        "queue-policy",
-        "replaced-filter",
-        "resource-policy",
-        "retry-for",
-        "secret-name",
-        "turn-connections",
-        "unverified",
-        "visibility-timeout",
-        "vpc-endpoints",
-        "worker-storage",
-    }
-)
-_INFOS: Final = frozenset(
-    {
-        "fair-queues",
-        "imported-alarm-topic",
-        "no-bytecode",
-        "recursive-loop",
-        "route-order",
-        "service-name",
-        "unused-memory",
-    }
-)
+_WARNINGS: Final = {
+    "access-logs", "archive-lifecycle", "asset-size", "consumer-environment", "cors", "database-network",
+    "dependencies", "handler-table", "idle-alias", "imported-bucket", "imported-queue", "imported-table", "key-policy",
+    "new-account-memory", "producer-environment", "proxy-connections", "queue-policy", "replaced-filter",
+    "resource-policy", "retry-for", "secret-name", "turn-connections", "unverified", "visibility-timeout",
+    "vpc-endpoints", "worker-storage",
+}  # fmt: skip
+_INFOS: Final = {
+    "fair-queues", "imported-alarm-topic", "no-bytecode", "recursive-loop", "route-order", "service-name",
+    "unused-memory",
+}  # fmt: skip
 
 
 def severity_of(finding_id: str) -> Severity:

@@ -11,9 +11,8 @@ import re
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
-from aws_cdk import Duration, Size, Token, Tokenization
-
-from claim_check_cdk.base.cdk_versions import stable_lazy
+import jsii
+from aws_cdk import Duration, IAnyProducer, IResolveContext, Lazy, Size, Token, Tokenization
 
 _T = TypeVar("_T")
 
@@ -79,8 +78,21 @@ def known_bytes(size: Size | None) -> int | None:
 
 
 def at_synth(produce: Callable[[], object]) -> Any:
-    """Return a token whose value is computed at synthesis, once the whole app has been defined."""
-    return stable_lazy(produce)
+    """Return a token that calls ``produce`` at synthesis, and keeps the first result that isn't None."""
+    # `Lazy.any` passes an argument that its interface doesn't declare, which the jsii of an older app rejects.
+    return Lazy.uncached_any(_CachingProducer(produce))
+
+
+@jsii.implements(IAnyProducer)
+class _CachingProducer:
+    def __init__(self, produce: Callable[[], object]) -> None:
+        self._produce = produce
+        self._value: object = None
+
+    def produce(self, context: IResolveContext) -> object:  # noqa: ARG002 - the CDK defines the signature
+        if self._value is None:
+            self._value = self._produce()
+        return self._value
 
 
 def lazy_number(produce: Callable[[], int]) -> Any:

@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from functools import partial
-from typing import Any
+from collections.abc import Collection, Sequence
+from typing import Any, Final
 
-from aws_cdk import Duration, RemovalPolicy, Stack
+import jsii
+from aws_cdk import AspectPriority, Aspects, CfnDeletionPolicy, Duration, IAspect, RemovalPolicy, Stack
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_s3 as s3
-from constructs import Construct
+from constructs import Construct, IConstruct
 
+from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
 from claim_check_cdk.base.acknowledgements import acknowledge, acknowledge_objects
+from claim_check_cdk.base.argument_types import without_enum
 from claim_check_cdk.base.arguments import checks_arguments
+from claim_check_cdk.base.cdk_versions import EMPTIER_ID, auto_delete_objects
 from claim_check_cdk.base.findings import report
-from claim_check_cdk.buckets.bucket_removal import empty_if_destroyed
-from claim_check_cdk.policies.policy_size import check_policies_at_synth
+from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.policies.service_access import can_name, needs_resource_policy, warn_of_unnamed_role, with_key
-from claim_check_cdk.rules.buckets import check_log_encryption
-from claim_check_cdk.rules.findings import check_final_template
+from claim_check_cdk.rules.parts import apply_rules
+
+_EMPTYING_PRIORITY: Final = AspectPriority.READONLY - 1
+"""The aspect's priority: after any aspect that may set the removal policy, but before the read-only ones."""
 
 
 @checks_arguments(tokens_in_days=("expiration",))
@@ -124,7 +128,7 @@ def log_access(scope: Construct, bucket: s3.Bucket, target: s3.IBucket, prefix: 
     cfn.logging_configuration = s3.CfnBucket.LoggingConfigurationProperty(
         destination_bucket_name=target.bucket_name, log_file_prefix=prefix
     )
-    check_final_template(scope, partial(check_log_encryption, bucket, target))
+    apply_rules("access logs", bucket, target=target)
     conditions: dict[str, dict[str, str]] = {"StringEquals": {"aws:SourceAccount": Stack.of(scope).account}}
     if Stack.of(target) is Stack.of(scope):
         # Across stacks, this condition would be a circular dependency, because the bucket already references the
@@ -147,6 +151,33 @@ def log_access(scope: Construct, bucket: s3.Bucket, target: s3.IBucket, prefix: 
         )
 
 
+def payload_prefixes(event_types: Collection[str] | None, tenants: Collection[str] | None) -> list[str]:
+    """Return the key patterns that match payloads of the given event types and tenants. None means all."""
+    if event_types is None and tenants is None:
+        return [f"{PAYLOAD_PREFIX}*"]
+    roots = [tenant_prefix(tenant) for tenant in (["*"] if tenants is None else sorted_names(tenants))]
+    if event_types is None:
+        return [f"{root}*" for root in roots]
+    return [f"{root}{event_type}/*" for root in roots for event_type in sorted_names(event_types)]
+
+
+def sorted_names(names: Collection[str]) -> list[str]:
+    """Sort names for use in keys. An enum member stands for its value, as in an event, and not for ``Class.NAME``."""
+    return sorted(map(without_enum, names))
+
+
+def check_names(mistakes: Mistakes, argument: str, names: Collection[str] | None) -> None:
+    """Report invalid tenant or event type names, or an empty collection. None is valid, and means all."""
+    if names is None:
+        return
+    if isinstance(names, str) or not names:
+        fix = "pass a list of names, or leave it out to allow all"
+        mistakes.add(argument, repr(names), "must be a collection of at least one name", fix)
+        return
+    for name in names:
+        mistakes.require_name(argument, name, "use the exact name from the events; patterns are not allowed")
+
+
 def grant_objects(
     grantee: iam.IGrantable,
     bucket: s3.IBucket,
@@ -166,7 +197,8 @@ def grant_objects(
     """
     arns = [bucket.arn_for_objects(pattern) for pattern in patterns]
     grant = _allow(grantee, bucket, actions=list(actions), resources=arns)
-    check_policies_at_synth(grantee)
+    if isinstance(grantee.grant_principal, iam.Role):
+        apply_rules("role", grantee.grant_principal)
     for pattern in patterns:
         acknowledge_objects(grantee, bucket, pattern, reason)
     if listing:
@@ -202,3 +234,37 @@ def _allow(grantee: iam.IGrantable, bucket: s3.IBucket, **statement: Any) -> iam
         return grant
     allow = iam.PolicyStatement(principals=[grantee.grant_principal], **statement)
     return grant.combine(iam.Grant.add_statement_to_resource_policy(**options, resource=bucket, statement=allow))
+
+
+# --- Removal: S3 can't delete a bucket that has objects or versions --------------------------------------------------
+
+
+def empty_if_destroyed(bucket: s3.Bucket) -> None:
+    """Turn on the CDK's ``auto_delete_objects`` if the bucket's removal policy is ``DESTROY`` at synthesis.
+
+    Passing ``auto_delete_objects`` to the bucket's constructor isn't enough, because
+    ``RemovalPolicies.of(scope).destroy()`` sets the removal policy later.
+    """
+    resource = bucket.node.default_child
+    assert isinstance(resource, s3.CfnBucket)  # noqa: S101 - narrows jsii's type
+    Aspects.of(resource).add(_EmptyIfDestroyed(bucket), priority=_EMPTYING_PRIORITY)
+    apply_rules("bucket", bucket)  # Aspects can't see overrides.
+
+
+@jsii.implements(IAspect)
+class _EmptyIfDestroyed:
+    def __init__(self, bucket: s3.Bucket) -> None:
+        self._bucket = bucket
+
+    def visit(self, node: IConstruct) -> None:
+        if not isinstance(node, s3.CfnBucket) or self._bucket.node.try_find_child(EMPTIER_ID) is not None:
+            return
+        is_kept_if_replaced = node.cfn_options.update_replace_policy not in {None, CfnDeletionPolicy.DELETE}
+        if node.cfn_options.deletion_policy != CfnDeletionPolicy.DELETE or is_kept_if_replaced:
+            return
+        aspects = Aspects.of(node)
+        earlier = len(aspects.applied)
+        auto_delete_objects(self._bucket, node)
+        # That adds an aspect to tag the bucket, and the CDK rejects an aspect whose priority has already run.
+        for added in aspects.applied[earlier:]:
+            added.priority = _EMPTYING_PRIORITY

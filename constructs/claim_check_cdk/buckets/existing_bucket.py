@@ -9,4 +9,4 @@ from claim_check_cdk.buckets.payload_bucket import PayloadBucket
 class ExistingPayloadBucket(PayloadBucket):
     """A `PayloadBucket` that expires only the keys that the library writes."""
 
-    _expiring_prefix = f"{PAYLOAD_PREFIX}tenants/"
+    expiring_prefix = f"{PAYLOAD_PREFIX}tenants/"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TypeGuard, cast
+from typing import Any, TypeGuard, cast
 
 from aws_cdk import Duration
 from aws_cdk import aws_iam as iam
@@ -106,11 +106,8 @@ class ForeignMessages:
         """Whether every bucket's prefix contains ``{tenant}``."""
         return all(TENANT_PLACEHOLDER in prefix for _, prefix in map(self._location, self.buckets))
 
-    def _location(self, source: s3.IBucket | ExtendedClientBucket) -> tuple[s3.IBucket, str]:
-        if _is_plain(source):
-            return source, self.prefix
-        construct = cast("ExtendedClientBucket", source)
-        return construct.bucket, construct.prefix
+    def _location(self, source: Any) -> tuple[s3.IBucket, str]:
+        return (source, self.prefix) if _is_plain(source) else (source.bucket, source.prefix)
 
 
 def _is_plain(source: s3.IBucket | ExtendedClientBucket) -> TypeGuard[s3.IBucket]:
@@ -255,7 +252,7 @@ class ExtendedClientBucket(RetainedForQueues):
             access_logs_prefix=access_logs_prefix,
         )
         if bucket is not None:
-            self._registry.foreign_readers.add(bucket, self)
+            Registry.of(self).foreign_readers.add(bucket, self)
 
     def grant_put(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant an Extended Client permission to write payloads."""
@@ -281,21 +278,21 @@ class ExtendedClientBucket(RetainedForQueues):
         grant = grant_objects(grantee, self.bucket, patterns, actions, reason=reason, key_actions=keys, listing=listing)
         return with_key(grant, grantee, self._key_of_given_bucket, *keys)
 
-    def _plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:
+    def plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:
         """Yield a ``(queue, plan)`` pair for each queue that uses this bucket. The plan says how long to keep payloads.
 
         Some pipelines refer to the underlying S3 bucket directly, without going through this construct. Their queues
         are included too, unless this construct has an explicit ``expiration``. In that case, each of those pipelines
         checks the expiration itself.
         """
-        yield from super()._plans()
-        if self._given is not None:
+        yield from super().plans()
+        if self.given_seconds is not None:
             return
         own = common_prefix(self.prefix)
-        for reader in self._registry.foreign_readers.of(self.bucket):
+        for reader in Registry.of(self).foreign_readers.of(self.bucket):
             theirs = common_prefix(reader.prefix)
             if own.startswith(theirs) or theirs.startswith(own):
-                yield from reader._plans()  # noqa: SLF001 - same base class
+                yield from reader.plans()
 
     def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
         bucket = templates.resource_of(self.bucket)

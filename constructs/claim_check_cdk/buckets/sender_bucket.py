@@ -10,7 +10,6 @@ from aws_cdk import aws_s3 as s3
 from constructs import Construct
 
 from claim_check.settings import TENANT_PLACEHOLDER, is_foreign_prefix
-from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.buckets.buckets import grant_objects
 from claim_check_cdk.policies.service_access import is_foreign
@@ -18,6 +17,7 @@ from claim_check_cdk.queues.retained_for_queues import RetainedForQueues
 from claim_check_cdk.retention_plan import RetentionPlan
 from claim_check_cdk.rules.buckets import check_lifecycle
 from claim_check_cdk.rules.findings import Finding
+from claim_check_cdk.rules.parts import fixed_expirations
 from claim_check_cdk.rules.template import Templates
 
 
@@ -46,14 +46,13 @@ class SenderBucket(RetainedForQueues):
         self.prefix = prefix
         self._pattern = f"{key_pattern(prefix)}{suffix}"
         self._named_by = named_by
+        self._warn_if_unchecked(bucket, f"that match {self._pattern}")
 
     def grant_read(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant permission to read payloads and their versions, and to tell a missing payload from denied access."""
         return grant_objects(
             grantee,
-            self.bucket
-            if is_foreign(grantee, self.bucket)
-            else self._seen,  # across accounts, the bucket policy must allow it too
+            self.bucket if is_foreign(grantee, self.bucket) else self._seen,  # Across accounts, its policy changes too.
             [self._pattern],
             ["s3:GetObject", "s3:GetObjectVersion"],
             reason="Another producer chooses the keys, so its payloads are named by prefix: one bucket of its own.",
@@ -62,24 +61,11 @@ class SenderBucket(RetainedForQueues):
             versions=self._lists_versions,
         )
 
-    def _check_retention(self) -> list[str]:
-        plan = self.retention_plan()
-        if plan is None:
-            return super()._check_retention()
-        if reason := self._why_unchecked(self.bucket):
-            report(
-                self,
-                "imported-bucket",
-                f"'{self.bucket.node.path}' {reason}, so this app can't check its lifecycle rules. It must keep "
-                f"objects that match {self._pattern} for at least {plan.days} days.",
-            )
-        return []
-
     def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
         bucket = templates.resource_of(self.bucket)
         if bucket is not None:  # Noncurrent versions aren't checked, because messages may never refer to them.
             prefix = common_prefix(self.prefix)
-            expirations = self._fixed_expirations(self.bucket)
+            expirations = fixed_expirations(self)
             findings = check_lifecycle(bucket, plan, prefix=prefix, noncurrent=False, expirations=expirations)
             for finding in findings:
                 yield replace(finding, value=f"named by {self._named_by}, {finding.value}")

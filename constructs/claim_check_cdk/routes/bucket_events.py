@@ -8,22 +8,27 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from aws_cdk import Stack
+from aws_cdk import Aws, Stack, Stage
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
 from claim_check_cdk.base.acknowledgements import acknowledge
-from claim_check_cdk.base.validation import validate_at_synth
-from claim_check_cdk.buckets.named_bucket import refer_by_name
+from claim_check_cdk.base.cdk_versions import add_stack_dependency
+from claim_check_cdk.base.validation import top_level_stack, validate_at_synth
 from claim_check_cdk.routes.event_rule import undelivered_queue
 from claim_check_cdk.routes.key_filters import KeyFilter
-from claim_check_cdk.routes.notifications import check_access_logs, has_cdk_notifications, source_bucket
+from claim_check_cdk.routes.notifications import (
+    check_access_logs,
+    has_cdk_notifications,
+    in_other_account,
+    source_bucket,
+    warn_of_other_bus,
+)
 from claim_check_cdk.routes.object_rules import ObjectRules
-from claim_check_cdk.routes.other_accounts import in_other_account, warn_of_other_bus
 from claim_check_cdk.rules.bucket_events import check_name, check_notifies_event_bridge
-from claim_check_cdk.rules.findings import Finding, check_final_template
-from claim_check_cdk.rules.template import Templates
+from claim_check_cdk.rules.findings import Finding, check_resource
+from claim_check_cdk.rules.template import Resource
 
 _CREATED: Final = ("Object Created",)
 _CDK_HANDLER: Final = "BucketNotificationsHandler"
@@ -36,7 +41,7 @@ class BucketEvents(Construct):
     Attributes:
         bucket: The bucket to watch.
         seen: The watched bucket as this stack sees it. Take the bucket's name and ARN from this object. It's usually
-            ``bucket`` itself. If ``bucket`` is in another stack, `refer_by_name` may import it by name instead, to
+            ``bucket`` itself. If ``bucket`` is in another stack, `_refer_by_name` may import it by name instead, to
             avoid a cross-stack reference.
         filters: The key filters that have been passed to `select`.
         undelivered: The queue that keeps undelivered events for 14 days.
@@ -53,7 +58,7 @@ class BucketEvents(Construct):
         self._fair_tenants: dict[KeyFilter, str] = {}
         self.undelivered = undelivered_queue(self, "Undelivered", encryption_key=queue.encryption_master_key)
         self._source = source_bucket(self, bucket)
-        self.seen = refer_by_name(self, bucket)
+        self.seen = _refer_by_name(self, bucket)
         self._rules = ObjectRules(
             self,
             "Events",
@@ -65,7 +70,7 @@ class BucketEvents(Construct):
         warn_of_other_bus(self, bucket, _CREATED, until="files are loaded only by `claim-check catch-up`")
         if not in_other_account(self, bucket):
             self._turn_on_event_bridge()
-            check_final_template(bucket, self._check_bucket)
+            check_resource(bucket, self._check_bucket)
         validate_at_synth(self, lambda: check_access_logs(self._source, self.filters))
 
     def select(self, keys: KeyFilter, *, fair_tenant: str | None = None) -> None:
@@ -90,13 +95,10 @@ class BucketEvents(Construct):
             )
             validate_at_synth(self, self._check_later_notifications)
 
-    def _check_bucket(self, templates: Templates) -> Iterator[Finding]:
-        bucket = templates.resource_of(self.bucket)
-        if bucket is None:
-            return
-        yield from check_notifies_event_bridge(templates, bucket)
+    def _check_bucket(self, bucket: Resource) -> Iterator[Finding]:
+        yield from check_notifies_event_bridge(bucket)
         if self.seen is not self.bucket:
-            yield from check_name(bucket, templates.value_of(self.bucket, self.seen.bucket_name))
+            yield from check_name(bucket, bucket.templates.value_of(self.bucket, self.seen.bucket_name))
 
     def _check_later_notifications(self) -> list[str]:
         if not has_cdk_notifications(self.bucket):
@@ -119,3 +121,51 @@ def _acknowledge_handler(stack: Stack) -> None:
                 "AwsSolutions-IAM5[Resource::*]",
                 reason=reason,
             )
+
+
+def _refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
+    """Import a bucket by name instead of using a cross-stack reference, where possible.
+
+    The bucket must have an explicit name, and be in another stack with the same stage, account, and Region as
+    ``scope``. Any other bucket is returned unchanged. A reference could cause a circular dependency: see
+    `docs/internals/decisions.md#a-drop-bucket-in-another-stack-is-named-not-referenced`.
+    """
+    cfn = bucket.node.default_child
+    stack = top_level_stack(scope)
+    home = top_level_stack(bucket)
+    is_neighbor = home is not stack and home.environment == stack.environment and Stage.of(home) is Stage.of(stack)
+    if not isinstance(cfn, s3.CfnBucket) or not is_neighbor:
+        return bucket
+    name = _portable(cfn.stack.resolve(cfn.bucket_name))
+    if name is None:
+        return bucket
+
+    def keep_order() -> list[str]:
+        if not _depends_on(home, stack):
+            add_stack_dependency(stack, home, "It loads files from a bucket of that stack.")
+        return []
+
+    validate_at_synth(scope, keep_order)  # The CDK turns references into dependencies only at synthesis.
+    return s3.Bucket.from_bucket_attributes(scope, "Named", bucket_name=name, encryption_key=bucket.encryption_key)
+
+
+def _portable(resolved: object) -> str | None:
+    """Convert a resolved bucket name to a string that any stack in this account and Region can use.
+
+    Return None if the name contains anything other than literal text, the account ID, and the Region.
+    """
+    match resolved:
+        case str():
+            return resolved
+        case {"Ref": "AWS::AccountId"}:
+            return Aws.ACCOUNT_ID
+        case {"Ref": "AWS::Region"}:
+            return Aws.REGION
+        case {"Fn::Join": [str(separator), list(parts)]}:
+            names = [_portable(part) for part in parts]
+            return None if None in names else separator.join(map(str, names))
+    return None
+
+
+def _depends_on(stack: Stack, other: Stack) -> bool:
+    return any(needed is other or _depends_on(needed, other) for needed in stack.dependencies)

@@ -36,7 +36,8 @@ def deploy_before_routes(owner: IConstruct, *parts: IConstruct | None) -> None:
                     yield _deployed_first(final_route)
                 else:
                     add_dependency(route, resource)
-                    _record_dependency(final_route, final)
+                    # The template isn't rendered again, and later checks for cycles must see this dependency.
+                    final_route.body["DependsOn"] = [final_route.body.get("DependsOn"), final.logical_id]
 
     check_final_template(owner, add_dependencies)
 
@@ -53,15 +54,6 @@ def _resources_in(templates: Templates, *parts: IConstruct | None) -> Iterator[t
     for child in (child for part in parts if part is not None for child in part.node.find_all()):
         if isinstance(child, CfnResource) and (final := templates.resource_of(child)) is not None:
             yield child, final
-
-
-def _record_dependency(route: Resource, needed: Resource) -> None:
-    """Add a new dependency to the template that was already rendered, so that later cycle checks see it.
-
-    The template isn't rendered again between checks.
-    """
-    body = route.template.body["Resources"][route.logical_id]
-    body["DependsOn"] = [body.get("DependsOn"), needed.logical_id]
 
 
 def _deployed_first(route: Resource) -> Finding:

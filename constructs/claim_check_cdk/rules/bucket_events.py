@@ -15,7 +15,7 @@ from claim_check.spec.limits import (
 )
 from claim_check_cdk.rules.deployed_names import matches, sample_of
 from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.template import Resource, Templates, parse_json
+from claim_check_cdk.rules.template import Resource, parse_json
 
 _NOTIFICATIONS: Final = "NotificationConfiguration"
 _KEEP_NOTIFICATIONS: Final = (
@@ -28,11 +28,11 @@ _STACK_PARAMETERS: Final = ("AWS::StackName", "AWS::StackId")
 
 
 @rule
-def check_notifies_event_bridge(templates: Templates, bucket: Resource) -> Iterator[Finding]:
+def check_notifies_event_bridge(bucket: Resource) -> Iterator[Finding]:
     """Check that a bucket sends events to EventBridge, through its own property or the CDK's custom resource."""
     custom = [
         resource.raw(f"{_NOTIFICATIONS}.EventBridgeConfiguration") is not None
-        for resource in templates.of_type("Custom::S3BucketNotifications")
+        for resource in bucket.templates.of_type("Custom::S3BucketNotifications")
         if resource.raw("BucketName") == bucket.reference()
     ]
     name = f"{_NOTIFICATIONS}.EventBridgeConfiguration"
@@ -84,7 +84,7 @@ def check_notification_count(bucket: Resource) -> Iterator[Finding]:
         yield Finding("quota", bucket, f"{count} notifications", limit, fix)
 
 
-def check_pattern(templates: Templates, event_rule: Resource) -> Iterator[Finding]:
+def check_pattern(event_rule: Resource) -> Iterator[Finding]:
     """Check a rule against EventBridge's quotas on pattern size and on wildcard rules per bus."""
     size = len(sample_of(event_rule.template, _pattern_of(event_rule)))
     if size > EVENTBRIDGE_PATTERN_CHARACTERS:
@@ -93,7 +93,7 @@ def check_pattern(templates: Templates, event_rule: Resource) -> Iterator[Findin
         yield Finding("quota", event_rule, f"EventPattern has about {size} characters", limit, fix)
     if not _has_wildcard(event_rule):
         return
-    with_wildcards = filter(_has_wildcard, templates.of_type(event_rule.type))
+    with_wildcards = filter(_has_wildcard, event_rule.templates.of_type(event_rule.type))
     on_its_bus = [other for other in with_wildcards if _bus_of(other) == _bus_of(event_rule)]
     if len(on_its_bus) > EVENTBRIDGE_MAX_WILDCARD_RULES:
         limit = f"EventBridge allows {EVENTBRIDGE_MAX_WILDCARD_RULES}"

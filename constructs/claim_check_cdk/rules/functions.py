@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -24,9 +25,9 @@ from claim_check_cdk.base.findings import Severity
 from claim_check_cdk.rules.deployed_names import sample_of
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.mapped_functions import LAMBDA_DEFAULT_SECONDS
 from claim_check_cdk.rules.template import PLACEHOLDER, Resource, UnknownValueError
 
+LAMBDA_DEFAULT_SECONDS: Final = 3
 _LAMBDA_DEFAULT_MEMORY_MIB: Final = 128
 _OLDEST_PYTHON: Final = 11
 
@@ -37,6 +38,12 @@ _SETTINGS_OF_HANDLERS: Final = (settings.OutboxSettings, settings.WebhookSetting
 
 _FIRST_STAND_IN: Final = 900_000_001
 """The first of the numbers that stand in for deploy-time values. A number is valid for name settings too."""
+
+_LOG_GROUP: Final = "AWS::Logs::LogGroup"
+_DEV: Final = "POWERTOOLS_DEV"
+_DISABLED: Final = "POWERTOOLS_METRICS_DISABLED"
+_TRUE: Final = frozenset({"1", "y", "yes", "t", "true", "on"})
+"""The strings that Powertools treats as true."""
 
 
 @rule
@@ -133,7 +140,8 @@ def _check_memory(deployment: Deployment, function: Resource, kind: type[Setting
     memory = function.get("MemorySize", _LAMBDA_DEFAULT_MEMORY_MIB)
     if settings.memory_for_payloads(memory) < budget:
         limit = f"must be at least {budget // MIB + FUNCTION_BASE_MEMORY_MIB} MiB, from which its budget was computed"
-        yield Finding("function-size", function, f"MemorySize = {memory} MiB", limit, "pass memory_size_mib instead")
+        fix = "raise it, or pass memory_size_mib to the pipeline or ingest"
+        yield Finding("function-size", function, f"MemorySize = {memory} MiB", limit, fix)
 
 
 @rule
@@ -152,7 +160,7 @@ def _check_storage(deployment: Deployment, function: Resource, kind: type[Settin
     storage = function.get("EphemeralStorage.Size", LAMBDA_MIN_TEMP_MIB)
     if storage < budget:
         limit = f"must be at least {budget} MiB, which it uses for payloads"
-        fix = "pass ephemeral_storage instead"
+        fix = "raise it, or pass ephemeral_storage to the pipeline or ingest"
         yield Finding("function-size", function, f"EphemeralStorage = {storage} MiB", limit, fix)
 
 
@@ -196,3 +204,50 @@ def _check_modes(function: Resource, *, consumes: bool) -> Iterator[Finding]:
             yield Finding(
                 "function-options", function, f"{name} is set", f"must not be set, because {reason}", "leave it out"
             )
+
+
+# --- Metrics, without which most alarms can never trigger ------------------------------------------------------------
+
+
+def check_metrics_arrive(deployment: Deployment) -> Iterator[Finding]:
+    """Check that a function or container has metrics turned on, and that its log group supports embedded metrics."""
+    host = deployment.host
+    if host is None or not deployment.emits_metrics:
+        return
+    yield from _check_switches(deployment, host)
+    with suppress(UnknownValueError):  # A log group that is chosen at deployment can't be checked.
+        yield from _check_log_class(deployment, host)
+
+
+def _check_switches(deployment: Deployment, host: Resource) -> Iterator[Finding]:
+    name = _DISABLED if _DISABLED in deployment.variables else _DEV
+    value = str(deployment.variables.get(name))
+    if value.lower() in _TRUE:
+        limit = "turns off the library's metrics, so the alarms on them stay silent"
+        fix = f"leave it out, or set {_DISABLED} to false"
+        yield Finding("silenced-metrics", host, f"{name} = {value}", limit, fix)
+
+
+def _check_log_class(deployment: Deployment, host: Resource) -> Iterator[Finding]:
+    names = _log_group_names(deployment, host)
+    for group in deployment.templates.of_type(_LOG_GROUP):
+        log_class = group.raw("LogGroupClass")
+        is_used = group.reference() in names or group.raw("LogGroupName") in names
+        if is_used and log_class in ("INFREQUENT_ACCESS", "DELIVERY"):
+            limit = "must be STANDARD: other classes don't extract the library's metrics, so their alarms stay silent"
+            fix = "use a log group of the Standard class"
+            yield Finding("silenced-metrics", group, f"LogGroupClass = {log_class}", limit, fix)
+
+
+def _log_group_names(deployment: Deployment, host: Resource) -> list[object]:
+    """Return every form in which the template could write the log group name of a function or task definition."""
+    if host.type == FUNCTION:
+        if chosen := host.raw("LoggingConfig.LogGroup"):
+            return [chosen]
+        return [f"/aws/lambda/{name}" for name in (host.reference(), host.raw("FunctionName")) if name]
+    for container in host.objects("ContainerDefinitions"):
+        match container:
+            case {"Environment": [*entries], "LogConfiguration": {"Options": {"awslogs-group": name}}}:
+                if all({"Name": key, "Value": value} in entries for key, value in deployment.variables.items()):
+                    return [name]
+    return []

@@ -2,28 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from claim_check.settings import ConsumerSettings
-from claim_check_cdk.rules.aliases import ALIAS, VERSION, check_aliases
+from claim_check.spec.limits import SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.functions import runs_entry_point
-from claim_check_cdk.rules.mapped_functions import (
-    MAPPING,
-    check_mapped_visibility,
-    enabled_mappings_of,
-    function_of,
-    name_of_function,
-)
-from claim_check_cdk.rules.queues import QUEUE
+from claim_check_cdk.rules.functions import LAMBDA_DEFAULT_SECONDS, runs_entry_point
+from claim_check_cdk.rules.queues import QUEUE, check_visibility, number_of
 from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError
 
 MAX_POLLERS: Final = 200
 """Lambda's default for the maximum number of provisioned pollers."""
 
 INVOCATIONS_PER_POLLER: Final = 10
+
+MAPPING: Final = "AWS::Lambda::EventSourceMapping"
+
+ALIAS: Final = "AWS::Lambda::Alias"
+VERSION: Final = "AWS::Lambda::Version"
 
 
 def check_mappings(deployment: Deployment) -> Iterator[Finding]:
@@ -32,7 +30,7 @@ def check_mappings(deployment: Deployment) -> Iterator[Finding]:
     if function is None or function.type != FUNCTION:
         return
     templates = deployment.templates
-    mappings = [mapping for mapping in templates.of_type(MAPPING) if function_of(templates, mapping) is function]
+    mappings = [mapping for mapping in templates.of_type(MAPPING) if _function_of(templates, mapping) is function]
     if deployment.is_relay:
         for mapping in mappings:
             yield from _check_partial_failures(mapping)
@@ -51,16 +49,16 @@ def check_mappings(deployment: Deployment) -> Iterator[Finding]:
         yield from _check_filter(mapping)
         yield from _check_concurrency(mapping, function)
         if queue is not None:
-            yield from check_mapped_visibility(mapping, function, queue)
+            yield from _check_mapped_visibility(mapping, function, queue)
     if mappings:
-        qualified = [alias for alias in templates.of_type(ALIAS, VERSION) if function_of(templates, alias) is function]
-        yield from check_aliases(function, qualified, mappings, is_pipeline=deployment.consumes is ConsumerSettings)
+        qualified = [alias for alias in templates.of_type(ALIAS, VERSION) if _function_of(templates, alias) is function]
+        yield from _check_aliases(function, qualified, mappings, is_pipeline=deployment.consumes is ConsumerSettings)
 
 
 @rule
 def _report_missing_mapping(templates: Templates, function: Resource, queue: Resource) -> Iterator[Finding]:
-    for mapping in enabled_mappings_of(templates, queue):
-        if name_of_function(mapping).startswith("${?"):
+    for mapping in _enabled_mappings_of(templates, queue):
+        if _name_of_function(mapping).startswith("${?"):
             raise UnknownValueError(mapping, "FunctionName")
     limit = f"must have one for '{queue.construct.node.path}', or its messages expire unprocessed"
     fix = (
@@ -81,8 +79,8 @@ def check_no_pipe(templates: Templates, queue: Resource) -> Iterator[Finding]:
 
 def check_mappings_of_imported_functions(templates: Templates, queue: Resource) -> Iterator[Finding]:
     """Check the mappings from a pipeline's queue to imported functions, whose settings this app can't see."""
-    for mapping in enabled_mappings_of(templates, queue):
-        if function_of(templates, mapping) is None:
+    for mapping in _enabled_mappings_of(templates, queue):
+        if _function_of(templates, mapping) is None:
             yield from _check_partial_failures(mapping)
             yield from _check_filter(mapping)
 
@@ -126,4 +124,96 @@ def _check_concurrency(mapping: Resource, function: Resource) -> Iterator[Findin
             f"must be at least the concurrency of its mapping ({most or 'unlimited'}): SQS counts throttled "
             "invocations as receives, and dead-letters their messages unprocessed"
         )
-        yield Finding("concurrency", function, f"{name} = {reserved}", limit, "raise it, or lower max_concurrency")
+        fix = "raise reserved_concurrent_executions, or lower max_concurrency or maximum_pollers"
+        yield Finding("concurrency", function, f"{name} = {reserved}", limit, fix)
+
+
+# --- The functions that read a queue ---------------------------------------------------------------------------------
+
+
+def check_visibility_for_functions(templates: Templates, queue: Resource) -> Iterator[Finding]:
+    """Check a queue's visibility timeout against each function that the app maps to it."""
+    for mapping in _enabled_mappings_of(templates, queue):
+        if function := _function_of(templates, mapping):
+            yield from _check_mapped_visibility(mapping, function, queue)
+
+
+def _enabled_mappings_of(templates: Templates, queue: Resource) -> Iterator[Resource]:
+    """Yield the event source mappings that read a queue."""
+    for mapping in templates.of_type(MAPPING):
+        is_of_queue = templates.referenced(mapping.raw("EventSourceArn"), QUEUE) is queue
+        if is_of_queue and str(mapping.raw("Enabled")).lower() != "false":
+            yield mapping
+
+
+def _name_of_function(mapping: Resource) -> str:
+    """Return the name of a mapping's function, without any ARN prefix or qualifier."""
+    return str(mapping.raw("FunctionName")).rpartition(":function:")[2].partition(":")[0]
+
+
+def _function_of(templates: Templates, mapping: Resource) -> Resource | None:
+    """Return the function behind a mapping, an alias, or a version, or None if it's imported."""
+    name = _name_of_function(mapping)
+    qualified = templates.referenced(name, ALIAS, VERSION)
+    functions = [function for function in templates.of_type(FUNCTION) if function.template is mapping.template]
+    readable = [function for function in functions if isinstance(function.properties, dict)]  # not a macro's
+    named = next((function for function in readable if function.raw("FunctionName") == name), None)
+    return named or templates.referenced(qualified.raw("FunctionName") if qualified else name, FUNCTION)
+
+
+@rule
+def _check_mapped_visibility(mapping: Resource, function: Resource, queue: Resource) -> Iterator[Finding]:
+    """Check a queue's visibility timeout against one function and its mapping."""
+    if number_of(queue, "VisibilityTimeout") < SQS_MAX_VISIBILITY_SECONDS:  # The maximum suits any timeout.
+        timeout = function.get("Timeout", LAMBDA_DEFAULT_SECONDS)
+        yield from check_visibility(queue, timeout=timeout, window=mapping.get("MaximumBatchingWindowInSeconds", 0))
+
+
+# --- Aliases and versions --------------------------------------------------------------------------------------------
+
+
+def _check_aliases(
+    function: Resource, qualified: Sequence[Resource], mappings: Sequence[Resource], *, is_pipeline: bool
+) -> Iterator[Finding]:
+    """Check that a consumer's canary, provisioned concurrency, and SnapStart apply to its messages.
+
+    ``qualified`` has the function's aliases and versions.
+    """
+    templates = function.templates
+    invoked = {_qualifier_in(templates, mapping.raw("FunctionName")) for mapping in mappings}
+    for alias in [resource for resource in qualified if resource.type == ALIAS and _qualifier_of(resource) in invoked]:
+        routing = str([alias.raw("FunctionVersion"), alias.raw("RoutingConfig")])
+        invoked |= {_qualifier_of(version) for version in qualified if version.reference("Version") in routing}
+    fix = (
+        "pass the alias or version to the pipeline's add_consumer()"
+        if is_pipeline
+        else "set ingest.event_source.node.default_child.function_name to the function_name of the alias or version"
+    )
+    for resource in qualified:
+        features = " and ".join(_features_of(templates, resource))
+        if features and _qualifier_of(resource) not in invoked:
+            limit = "the queue doesn't invoke this alias or version, so that has no effect on messages"
+            yield Finding("idle-alias", resource, f"has {features}", limit, fix)
+    if function.raw("SnapStart") == {"ApplyOn": "PublishedVersions"} and invoked <= {"", "$LATEST"}:
+        limit = "it applies only to an alias or version, and the queue invokes the function itself"
+        yield Finding("idle-alias", function, "has SnapStart", limit, fix)
+
+
+def _qualifier_of(resource: Resource) -> str:
+    return str(resource.raw("Name")) if resource.type == ALIAS else resource.reference("Version")
+
+
+def _qualifier_in(templates: Templates, function_name: object) -> str:
+    """Return the alias name or version number in a function's name or ARN, or an empty string if it has none."""
+    name, _, qualifier = str(function_name).rpartition(":function:")[2].partition(":")
+    resource = templates.referenced(name, ALIAS, VERSION)
+    return qualifier if resource is None else _qualifier_of(resource)
+
+
+def _features_of(templates: Templates, resource: Resource) -> Iterator[str]:
+    if "CodeDeployLambdaAliasUpdate" in resource.body.get("UpdatePolicy", {}):
+        yield "a deployment group"
+    targets = templates.of_type("AWS::ApplicationAutoScaling::ScalableTarget")
+    is_scaled = any(resource.reference() in str(target.raw("ResourceId")) for target in targets)
+    if is_scaled or resource.raw("ProvisionedConcurrencyConfig"):
+        yield "provisioned concurrency"

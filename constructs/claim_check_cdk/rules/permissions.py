@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
+from aws_cdk import CfnResource
+from constructs import IConstruct
+
+from claim_check.errors import InvalidSetting
+from claim_check.settings import TENANT_PLACEHOLDER, ConsumerSettings, DropLocation, IngestSettings, RelaySettings
+from claim_check.spec.limits import IAM_MAX_MANAGED_POLICY_CHARACTERS, IAM_MAX_ROLE_POLICY_CHARACTERS
 from claim_check.spec.object_keys import PAYLOAD_PREFIX
+from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 from claim_check_cdk.rules.deployed_names import arn_of, matches, sample_of
 from claim_check_cdk.rules.deployments import Deployment
 from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.payload_locations import Location, sender_locations, watched_locations
 from claim_check_cdk.rules.queues import QUEUE
 from claim_check_cdk.rules.resource_policies import BUCKET, applies_to_all, covers, listed, principals_of, statements_on
 from claim_check_cdk.rules.services import KEY, SENDING_KEY_ACTIONS
 from claim_check_cdk.rules.tables import TABLES
-from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError, parse_json
+from claim_check_cdk.rules.template import PLACEHOLDER, Resource, Template, Templates, UnknownValueError, parse_json
 
 _ROLE: Final = "AWS::IAM::Role"
 _MANAGED_POLICY: Final = "AWS::IAM::ManagedPolicy"
@@ -25,6 +32,20 @@ _READ_EVERY_BUCKET: Final = (":aws:policy/AmazonS3FullAccess", ":aws:policy/Amaz
 _CONSUME: Final = ("sqs:ChangeMessageVisibility", "sqs:DeleteMessage", "sqs:ReceiveMessage")
 _WRITE_ROWS: Final = ("dynamodb:PutItem", "dynamodb:UpdateItem")
 _SEND: Final = {QUEUE: "sqs:SendMessage", "AWS::SNS::Topic": "sns:Publish", "AWS::Events::EventBus": "events:PutEvents"}
+
+_ARN_CHARACTERS: Final = 60
+"""The assumed length of a resource reference once it's resolved. A generated bucket ARN has up to 76 characters."""
+
+_ANY_NAME: Final = "\0"
+"""A name that only a wildcard matches."""
+
+_SHORTEST_NAME: Final = "x"
+"""A stand-in for a tenant ID or bucket name that isn't known at synthesis."""
+
+_RELEVANT: Final = tuple(map(ConsumerSettings.variable, ("bucket", "foreign", "load_from", "tenants")))
+_REQUIRED: Final = ConsumerSettings.to_environment(
+    consumer=_SHORTEST_NAME, queue_url=_SHORTEST_NAME, inbox_table=_SHORTEST_NAME, inbox_ttl_seconds=1
+)
 
 
 @rule
@@ -37,7 +58,7 @@ def check_permissions(deployment: Deployment) -> Iterator[Finding]:
         return
     statements = list(_statements_of(templates, role, only_certain_denials=True))
     for resource, action in needs:
-        for_role = [statement for statement in statements_on(templates, resource) if _names_principal(statement, role)]
+        for_role = [statement for statement in statements_on(resource) if _names_principal(statement, role)]
         relevant = [statement for statement in (*statements, *for_role) if covers(statement, action)]
         matching = [statement for statement in relevant if _names_resource(statement, resource)]
         if any(statement.get("Effect") == "Deny" and "Condition" not in statement for statement in matching):
@@ -130,7 +151,7 @@ def check_no_loop(deployment: Deployment) -> Iterator[Finding]:
 
 
 def _may_read(role: Resource, location: Location) -> bool:
-    templates = role.template.templates
+    templates = role.templates
     statements = list(_statements_of(templates, role, only_certain_denials=True))
     with suppress(UnknownValueError):  # The role's own policies can still be checked.
         statements += _bucket_statements_for(role, location)
@@ -143,15 +164,15 @@ def _may_read(role: Resource, location: Location) -> bool:
 
 
 def _may_write(role: Resource, location: Location) -> bool:
-    templates = role.template.templates
+    templates = role.templates
     statements = [*_statements_of(templates, role), *_bucket_statements_for(role, location)]
     return _allows(templates, statements, "s3:PutObject", location)
 
 
 def _bucket_statements_for(role: Resource, location: Location) -> list[dict[str, Any]]:
-    templates = role.template.templates
+    templates = role.templates
     bucket = templates.referenced(location.bucket, BUCKET)
-    on_bucket = () if bucket is None else statements_on(templates, bucket)
+    on_bucket = () if bucket is None else statements_on(bucket)
     for_role = [statement for statement in on_bucket if _names_principal(statement, role)]
     # An Allow for everyone usually has a condition that selects other principals.
     return [one for one in for_role if one.get("Effect") == "Deny" or arn_of(role) in principals_of(one, "AWS")]
@@ -270,3 +291,147 @@ def _may_be_allowed(templates: Templates, role: Resource, statements: list[dict[
     allowing = [statement for statement in statements if statement.get("Effect") == "Allow"]
     arns = [str(arn) for statement in allowing for arn in listed(statement.get("Resource", "arn:"))]
     return any(arn.startswith(("arn:", "${?")) for arn in arns)
+
+
+# --- The locations that a consumer reads -----------------------------------------------------------------------------
+
+
+class Location(NamedTuple):
+    """A set of S3 objects, selected by bucket, key prefix, and key suffix.
+
+    ``bucket`` is the bucket name as it appears in the consumer's settings.
+    """
+
+    bucket: str
+    prefix: str
+    suffix: str = ""
+
+    def overlaps(self, templates: Templates, resource_pattern: object) -> bool:
+        """Return whether an IAM resource pattern matches any object in this location."""
+        objects = str(resource_pattern).rpartition(":::")[2]
+        *before_wildcard, ending = re.split(r"[*?]", objects)
+        if not (ending.endswith(self.suffix) or (before_wildcard and self.suffix.endswith(ending))):
+            return False
+        beginning = "".join(objects.partition("*")[:2])  # What follows can match any part of a key below the prefix.
+        # The beginning of a pattern such as acme-*-logs/* matches the names of unrelated buckets too.
+        folders = self._folders(templates, by_name="/" in beginning or self.is_within(templates, resource_pattern))
+        return any(objects.startswith(folder) or matches(folder + self.suffix, beginning) for folder in folders)
+
+    def is_within(self, templates: Templates, resource_pattern: object) -> bool:
+        """Return whether an IAM resource pattern matches every object in this location."""
+        objects = str(resource_pattern).rpartition(":::")[2]
+        return any(matches(f"{folder}{_ANY_NAME}{self.suffix}", objects) for folder in self._folders(templates))
+
+    def _folders(self, templates: Templates, *, by_name: bool = True) -> list[str]:
+        return [f"{name}/{self.prefix}" for name in self._bucket_spellings(templates, by_name=by_name)]
+
+    def _bucket_spellings(self, templates: Templates, *, by_name: bool) -> Iterator[str]:
+        yield self.bucket
+        referenced = templates.referenced(self.bucket, BUCKET)
+        if referenced is not None:
+            yield arn_of(referenced)
+            if by_name and (name := referenced.raw("BucketName")):
+                yield name
+        yield from (arn_of(bucket) for bucket in templates.of_type(BUCKET) if bucket.raw("BucketName") == self.bucket)
+
+
+def _drop_locations(deployment: Deployment) -> Iterator[Location]:
+    """Yield the S3 locations in a consumer's ``load_from`` setting.
+
+    Malformed settings aren't reported here, because `functions.check_settings` reports them.
+    """
+    entries = listed(parse_json(deployment.setting(ConsumerSettings, "load_from")))
+    for entry in DropLocation._ungrouped(entries):  # noqa: SLF001 - shared with the runtime, but not public
+        if isinstance(entry, dict):
+            yield Location(*(str(entry.get(field, "")) for field in Location._fields))
+
+
+def watched_locations(deployment: Deployment) -> Iterator[Location]:
+    """Yield the S3 locations in which each new object becomes an event for a consumer or an ingester."""
+    yield from _drop_locations(deployment)
+    if deployment.consumes is IngestSettings:
+        bucket = str(deployment.setting(IngestSettings, "bucket"))
+        for keys in listed(parse_json(deployment.setting(IngestSettings, "filters"))) or [{}]:
+            if isinstance(keys, dict):
+                yield Location(bucket, str(keys.get("prefix", "")), str(keys.get("suffix", "")))
+
+
+def sender_locations(deployment: Deployment) -> Iterator[Location]:
+    """Yield the S3 locations in a consumer's ``load_from`` and ``foreign`` settings."""
+    yield from _drop_locations(deployment)
+    foreign = parse_json(deployment.setting(ConsumerSettings, "foreign"))
+    for folder in listed(foreign.get("buckets")) if isinstance(foreign, dict) else ():
+        bucket, *prefix = re.split(r"/(?![^{]*\})", str(folder), maxsplit=1)  # A placeholder can contain a slash.
+        yield Location(bucket, "".join(prefix).partition(TENANT_PLACEHOLDER)[0])
+
+
+# --- The sizes of policies -------------------------------------------------------------------------------------------
+
+
+def check_session_policies(deployment: Deployment) -> Iterator[Finding]:
+    """Check that the longest per-tenant session policy is within the STS size limit."""
+    role = deployment.resource(ConsumerSettings, "payload_role", "AWS::IAM::Role")
+    if role is None:
+        return
+    given = {name: value for name, value in deployment.variables.items() if name in _RELEVANT}
+    samples = {name: _with_names(role.template, value) for name, value in given.items()}
+    try:
+        settings = ConsumerSettings.from_environment(_REQUIRED | samples)
+    except InvalidSetting:  # `functions.check_settings` reports it.
+        return
+
+    def length_for(tenant_id: str) -> int:
+        policy = session_policy(
+            tenant_id, partition="aws", bucket=settings.bucket, foreign=settings.foreign, load_from=settings.load_from
+        )
+        return len(policy)
+
+    longest = max(_tenants_of(settings), key=length_for)
+    if length_for(longest) > MAX_POLICY_CHARACTERS:
+        value = f"the session policy of the tenant {longest!r} has about {length_for(longest)} characters"
+        limit = f"STS allows {MAX_POLICY_CHARACTERS}, so none of that tenant's payloads could be read"
+        yield Finding("quota", role, value, limit, SHORTEN_POLICY)
+
+
+def _with_names(template: Template, value: object) -> str:
+    return PLACEHOLDER.sub(lambda match: sample_of(template, match[0]) or _SHORTEST_NAME, str(value))
+
+
+def _tenants_of(settings: ConsumerSettings) -> list[str]:
+    if settings.tenants:
+        return sorted(settings.tenants)
+    tenants = [location.tenant_id for location in settings.load_from]
+    if settings.foreign and settings.foreign.tenant_id:
+        tenants.append(settings.foreign.tenant_id)
+    return [*tenants, _SHORTEST_NAME]
+
+
+def check_policy_sizes(templates: Templates, role: IConstruct) -> Iterator[Finding]:
+    """Check a role's policies against IAM's size limits.
+
+    When a role's inline policy grows too large, the CDK moves some statements to managed policies. It never splits a
+    single statement, so one large statement can still exceed a limit.
+    """
+    resource = templates.resource_of(role)
+    if resource is None:
+        return
+    children = [templates.resource_of(child) for child in role.node.find_all() if isinstance(child, CfnResource)]
+    inline = [one.get("PolicyDocument") for one in listed(resource.raw("Policies")) if isinstance(one, dict)]
+    inline += [one.raw("PolicyDocument") for one in children if one and one.type == "AWS::IAM::Policy"]
+    managed = [one.raw("PolicyDocument") for one in children if one and one.type == _MANAGED_POLICY]
+    sizes = [(_characters(resource.template, one), IAM_MAX_MANAGED_POLICY_CHARACTERS) for one in managed]
+    sizes.append((sum(_characters(resource.template, one) for one in inline), IAM_MAX_ROLE_POLICY_CHARACTERS))
+    for size, most in sizes:
+        if size > most:
+            limit = f"IAM allows {most}. It has one ARN for each combination of tenants and event_types"
+            fix = "leave one of the two out, or list fewer of them"
+            yield Finding("quota", resource, f"A policy of this role has about {size} characters", limit, fix)
+
+
+def _characters(template: Template, document: object) -> int:
+    """Estimate a policy's deployed length without whitespace, which is how IAM counts it."""
+
+    def stand_in(match: re.Match[str]) -> str:
+        return (match[0].startswith("${?") and sample_of(template, match[0])) or "x" * _ARN_CHARACTERS
+
+    return len(PLACEHOLDER.sub(stand_in, json.dumps(document, separators=(",", ":"))))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from itertools import product
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from urllib.parse import quote
 
-from aws_cdk import Stack, Stage
+from aws_cdk import Stack, Stage, Token
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
@@ -22,7 +22,6 @@ from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.policies.service_access import refuse_foreign, with_key
 from claim_check_cdk.rules.vpc_endpoints import check_endpoints
-from claim_check_cdk.stores import rds_servers
 
 if TYPE_CHECKING:  # Importing aws_rds takes 0.7 s, which apps without a database shouldn't pay.
     from aws_cdk import aws_dsql as dsql
@@ -34,6 +33,11 @@ DATABASE_CONTEXT: Final = "claim-check:database-secret"
 
 _MAX_CONNECTIONS: Final = 100
 """PostgreSQL's default ``max_connections``, which is also about what the smallest RDS instances allow."""
+
+Server: TypeAlias = Any
+"""An RDS cluster, instance, or proxy, an Aurora DSQL cluster, or a secret."""
+
+_PORT: Final = 5432
 
 
 @checks_arguments()
@@ -93,31 +97,31 @@ class PostgresStore:
             InvalidSettingsError: ``user`` or ``vpc`` is missing, or would have no effect.
         """
         self.vpc: ec2.IVpc | None = vpc or getattr(database, "vpc", None)
-        self.is_external = not rds_servers.is_created(database)
+        self.is_external = not _is_created(database)
         local_secret = database.node.try_get_context(DATABASE_CONTEXT)
         self._is_replaced = bool(local_secret)
         if local_secret:
             database = _imported(Stack.of(database), local_secret)
             user = None
             database_name = None
-        self._database: rds_servers.Server = database
+        self._database: Server = database
         self._user = user if isinstance(user, str) else None
         self._secret: Any = None
-        if rds_servers.is_secret(database):
+        if _is_secret(database):
             self._secret = database
         elif self._user is None:
             self._secret = user or getattr(database, "secret", None)
         self._check(user)
         self._max_connections = max_connections
 
-        target = rds_servers.target_of(database)
+        target = _target_of(database)
         self.servers: list[IConstruct] = [self._database, target]
-        address, self._port = rds_servers.endpoint_of(database)
+        address, self._port = _endpoint_of(database)
         self._address = address or self._auth
-        if rds_servers.is_dsql(database):
+        if _is_dsql(database):
             database_name = database_name or "postgres"  # Aurora DSQL has no other database.
-        self.database_name = database_name or rds_servers.first_database_of(target)
-        target_address, _ = rds_servers.endpoint_of(target)
+        self.database_name = database_name or _first_database_of(target)
+        target_address, _ = _endpoint_of(target)
         self.identity = f"{target_address or self._auth}/{self.database_name or self._user or ''}"
         self.table_name = self._url(address, database_name, has_other_secret=user is not None)
         if user is not None and database_name is None:
@@ -200,15 +204,15 @@ class PostgresStore:
         reserved.append((user.node.path, connections))
         total = sum(int(count) for _, count in reserved)
         limit = self._max_connections or _MAX_CONNECTIONS
-        has_no_limit = self._max_connections is None and (self._is_replaced or rds_servers.is_dsql(self._database))
+        has_no_limit = self._max_connections is None and (self._is_replaced or _is_dsql(self._database))
         for_turns = Registry.of(user).spare_connections[self._address]
         if has_no_limit or total + for_turns <= limit:
             return
         summed = f"{total} connections ({' + '.join(f'{count:.15g} {path}' for path, count in reserved)})"
         fix = "lower max_concurrency or a worker's max_tasks (on threads, each is multiplied by concurrent_records)"
-        is_proxy = rds_servers.is_proxy(self._database)
+        is_proxy = _is_proxy(self._database)
         if total <= limit:
-            if not (is_proxy or rds_servers.is_dsql(self._database)):  # a proxy shares them, and DSQL has no deadlocks
+            if not (is_proxy or _is_dsql(self._database)):  # a proxy shares them, and DSQL has no deadlocks
                 report(
                     user,
                     "turn-connections",
@@ -247,8 +251,8 @@ class PostgresStore:
             check_endpoints(construct, self.vpc)
 
     def _check(self, user: object) -> None:
-        is_secret = rds_servers.is_secret(self._database)
-        is_dsql = rds_servers.is_dsql(self._database)
+        is_secret = _is_secret(self._database)
+        is_dsql = _is_dsql(self._database)
         mistakes = Mistakes("PostgresStore")
         mistakes.require(
             not (is_secret and user),
@@ -273,7 +277,7 @@ class PostgresStore:
             "pass the VPC that the database is in",
         )
         mistakes.require(
-            self._user is None or rds_servers.accepts_tokens(self._database),
+            self._user is None or _accepts_tokens(self._database),
             "user",
             user,
             "connects with an IAM token, which the database does not accept",
@@ -282,7 +286,7 @@ class PostgresStore:
         )
         mistakes.raise_all()
 
-    def _check_implied_database(self, target: rds_servers.Server) -> None:
+    def _check_implied_database(self, target: Server) -> None:
         """Report an omitted ``database_name`` if the default may select the wrong database.
 
         The inbox in the wrong database would have no record of the events that were already processed.
@@ -297,7 +301,7 @@ class PostgresStore:
                 f"Functions connect to the database '{self.database_name}', and not to '{self._user}', which is named "
                 "after their user and has a different inbox."
             )
-        elif self._secret is not None and self.database_name and not rds_servers.is_attached(self._secret, target):
+        elif self._secret is not None and self.database_name and not _is_attached(self._secret, target):
             text = (
                 f"Unless their secret has a dbname, functions connect to the database '{self.database_name}', and "
                 "not to the one named after their user, which has a different inbox."
@@ -316,7 +320,7 @@ class PostgresStore:
         """The source of the functions' credentials: a secret's ARN, ``iam``, or ``dsql``."""
         if self._secret is not None:
             return str(self._secret.secret_full_arn or self._secret.secret_arn)
-        return "dsql" if rds_servers.is_dsql(self._database) else "iam"
+        return "dsql" if _is_dsql(self._database) else "iam"
 
     def _url(self, address: str, given_name: str | None, *, has_other_secret: bool) -> str:
         """Build the database URL. Despite ``sslmode=require``, the library verifies the certificates of AWS hosts."""
@@ -347,7 +351,7 @@ class PostgresStore:
 
     def _grant_login(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant permission to connect with IAM tokens, as this store's database user only."""
-        if rds_servers.is_dsql(self._database):
+        if _is_dsql(self._database):
             action = "dsql:DbConnectAdmin" if self._user == "admin" else "dsql:DbConnect"
             arn = self._database.attr_resource_arn
             return iam.Grant.add_to_principal(grantee=grantee, actions=[action], resource_arns=[arn])
@@ -366,7 +370,7 @@ class PostgresStore:
         connections = getattr(self._database, "connections", None)
         if connections is not None:
             return list(connections.security_groups)
-        if rds_servers.is_dsql(self._database):
+        if _is_dsql(self._database):
             warning = (
                 "Aurora DSQL runs outside your VPC. Make sure that this function or service can reach it, through a "
                 "NAT gateway or a VPC endpoint."
@@ -397,7 +401,7 @@ def _quoted(name: str | None) -> str:
     return quote(name, safe="") if known(name) else name
 
 
-def _imported(stack: Stack, name: str) -> rds_servers.Server:
+def _imported(stack: Stack, name: str) -> Server:
     """Import a secret by name, once per stack, so that several stores can share it."""
     from aws_cdk import aws_secretsmanager as secretsmanager
 
@@ -407,3 +411,78 @@ def _imported(stack: Stack, name: str) -> rds_servers.Server:
 def store_of(table: object) -> PostgresStore | None:
     """Return ``table`` if it's a `PostgresStore`, or None if it's a DynamoDB table."""
     return table if isinstance(table, PostgresStore) else None
+
+
+# --- Servers, which are recognized by their attributes, to avoid importing aws_rds -----------------------------------
+
+
+def _is_secret(server: Server) -> bool:
+    """Return whether the server is given only as a secret, which contains its address."""
+    return hasattr(server, "secret_arn")
+
+
+def _is_dsql(server: Server) -> bool:
+    """Return whether the server is an Aurora DSQL cluster."""
+    return getattr(server, "cfn_resource_type", None) == "AWS::DSQL::Cluster"
+
+
+def _is_proxy(server: Server) -> bool:
+    """Return whether the server is an RDS Proxy."""
+    return hasattr(server, "db_proxy_arn")
+
+
+def _endpoint_of(server: Server) -> tuple[str, int]:
+    """Return the server's address and port. The address is empty if it's stored only in a secret."""
+    if _is_secret(server):
+        return "", _PORT
+    if _is_dsql(server):
+        return Token.as_string(server.get_att("Endpoint")), _PORT  # An older CDK has no attr_endpoint.
+    if _is_proxy(server):
+        return server.endpoint, _PORT
+    endpoint = server.cluster_endpoint if hasattr(server, "cluster_arn") else server.instance_endpoint
+    return endpoint.socket_address, endpoint.port
+
+
+def _target_of(server: Server) -> Server:
+    """Return the cluster or instance behind a proxy if this app creates both. Otherwise, return the server itself."""
+    group = server.node.try_find_child("ProxyTargetGroup") if _is_proxy(server) else None
+    if group is None:
+        return server
+    from aws_cdk import aws_rds as rds  # An app that has a proxy has already paid for this import.
+
+    identifiers = [*(group.db_cluster_identifiers or ()), *(group.db_instance_identifiers or ())]
+    for construct in server.node.root.node.find_all():
+        if isinstance(construct, rds.DatabaseClusterBase) and construct.cluster_identifier in identifiers:
+            return construct
+        if isinstance(construct, rds.DatabaseInstanceBase) and construct.instance_identifier in identifiers:
+            return construct
+    return server
+
+
+def _is_created(server: Server) -> bool:
+    """Return whether this app creates the database behind a server. A secret counts if the app attaches it to one."""
+    if _is_secret(server):
+        return any(hasattr(one, "target_type") for one in server.node.find_all())
+    target = _target_of(server)
+    return _is_dsql(server) or (not _is_proxy(target) and target.node.default_child is not None)
+
+
+def _first_database_of(server: Server) -> str | None:
+    """Return the name of the initial database in a cluster or instance that this app creates."""
+    resource = server.node.default_child
+    return getattr(resource, "database_name", None) or getattr(resource, "db_name", None)
+
+
+def _is_attached(secret: Server, server: Server) -> bool:
+    """Return whether this app attaches a secret to a cluster or instance, which adds ``dbname`` to the secret."""
+    identifier = getattr(server, "cluster_identifier", None) or getattr(server, "instance_identifier", None)
+    return identifier is not None and getattr(secret.node.default_child, "target_id", None) == identifier
+
+
+def _accepts_tokens(server: Server) -> bool:
+    """Return whether the server accepts IAM tokens. An imported server is assumed to accept them."""
+    resource = server.node.default_child
+    logins = getattr(resource, "auth", None)  # Only a proxy has this property.
+    if isinstance(logins, list):
+        return resource.default_auth_scheme == "IAM_AUTH" or any(login.iam_auth != "DISABLED" for login in logins)
+    return getattr(resource, "enable_iam_database_authentication", True) not in (None, False)

@@ -1,20 +1,22 @@
-"""Checks that the topic to which a publisher sends a pipeline's events delivers them.
+"""Checks that a publisher's events reach the pipelines that they're meant for.
 
-The check reads the queue's policy instead of looking for a subscription, so that it also sees routes that the app, or
-another app, sets up without `ClaimCheckPipeline.subscribe`.
+Whether a topic delivers is read from the queue's policy, not from subscriptions, so that routes count too that the app,
+or another app, sets up without `ClaimCheckPipeline.subscribe`.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct, IConstruct
 
-from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.findings import report, report_at_synth
+from claim_check_cdk.base.registry import env_advice, is_same_resource
 from claim_check_cdk.routes.event_rule import EVENTS_SERVICE
-from claim_check_cdk.routes.subscription import SNS_SERVICE, Topic
+from claim_check_cdk.routes.subscription import SNS_SERVICE, Subscription, Topic
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.resource_policies import principals_of, statements_on
 from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError
@@ -82,7 +84,7 @@ def _may_deliver(templates: Templates, topic: Topic, queue: sqs.IQueue) -> bool:
         targets = [target for rule in templates.of_type(_RULE) for target in rule.objects("Targets")]
         if any("RoleArn" in target and target.get("Arn") == resource.reference("Arn") for target in targets):
             return True  # A rule that sends with a role needs no statement in the queue's policy.
-        return any(_may_admit(templates, statement, topic) for statement in statements_on(templates, resource))
+        return any(_may_admit(templates, statement, topic) for statement in statements_on(resource))
     except UnknownValueError:
         return True
 
@@ -99,3 +101,40 @@ def _may_admit(templates: Templates, statement: dict[str, Any], topic: Topic) ->
             published_to = templates.resource_of(topic)
             return published_to is None or published_to is source
     return not senders.isdisjoint({SNS_SERVICE, "*"})
+
+
+def check_topic_is_not_bypassed(
+    pipeline: IConstruct, publisher: object, *, unless: Callable[[], bool] = lambda: False
+) -> None:
+    """Report a publisher that sends directly to the queue of a pipeline that shares a topic with other subscribers.
+
+    The check runs at synthesis, when all subscriptions are known. It's skipped if the callback ``unless`` returns True.
+    """
+
+    def problems() -> Iterator[str]:
+        subscriptions = [child for child in pipeline.node.children if isinstance(child, Subscription)]
+        if not subscriptions or unless():
+            return
+        node = getattr(publisher, "node", None)
+        name = f"'{node.path}'" if node else f"A publisher ({type(publisher).__name__})"
+        for subscription in subscriptions:
+            if others := _other_subscribers(subscription, lookups=True):
+                is_certain = others == _other_subscribers(subscription, lookups=False)
+                yield (
+                    f"{name} publishes to this pipeline's queue, so its events don't reach the other subscribers of "
+                    f"'{subscription.topic.node.path}': {', '.join(others)}. Fix: pass topic= where you set up that "
+                    "publisher, which for an outbox is add_destination(). If its events are for this pipeline only, "
+                    f"acknowledge this finding.{'' if is_certain else env_advice(subscription.topic.stack)}"
+                )
+
+    report_at_synth(pipeline, "bypassed-topic", problems)
+
+
+def _other_subscribers(subscription: Subscription, *, lookups: bool) -> list[str]:
+    return [
+        f"'{other.node.path.rpartition('/')[0]}'"
+        for other in subscription.node.root.node.find_all()
+        if isinstance(other, Subscription)
+        and other.node.scope is not subscription.node.scope
+        and is_same_resource(other.topic, subscription.topic, lookups=lookups)
+    ]
