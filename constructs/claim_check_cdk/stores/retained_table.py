@@ -1,0 +1,2 @@
+# ruff: noqa
+from claim_check_cdk.stores.tables import RetainedTable
