@@ -46,8 +46,8 @@ from claim_check_ops.operations.dlq.role import ConsumerRole
 from claim_check_ops.operations.dlq.selecting import NoSuchMessage, unmatched_ids
 from claim_check_ops.operations.dlq.sending import OnProgress, RedriveOptions
 from claim_check_ops.operations.dlq.views import Document, Verb
+from claim_check_ops.operations.events.advice import committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, Unreadable, without_values
-from claim_check_ops.operations.events.loads import committed_items
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account

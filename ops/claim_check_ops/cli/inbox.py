@@ -24,9 +24,8 @@ from claim_check_ops.operations.dlq.inbox_copies import export_command
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Preview, plan_document
-from claim_check_ops.operations.events.loads import committed_items, what_stays
+from claim_check_ops.operations.events.advice import MAY_BE_MOVED, after_skip, committed_items, what_stays
 from claim_check_ops.operations.events.lookup import MAX_ROWS, find, find_completed
-from claim_check_ops.operations.events.row_advice import MAY_BE_MOVED, after_skip
 from claim_check_ops.operations.events.row_views import row_document, row_facts, state_in_words
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages

@@ -12,7 +12,7 @@ from markupsafe import Markup, escape
 from claim_check.errors import WAITING
 from claim_check.inbox import InboxRow
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.operations.events.row_advice import blocks_its_group
+from claim_check_ops.operations.events.advice import blocks_its_group
 from claim_check_ops.operations.events.row_views import row_document
 from claim_check_ops.shell.error_texts import without_fix
 from claim_check_ops.shell.text import (

@@ -32,8 +32,8 @@ from claim_check_ops.operations.dlq.selecting import (
 )
 from claim_check_ops.operations.dlq.uploads import is_by_name
 from claim_check_ops.operations.dlq.views import Document
+from claim_check_ops.operations.events.advice import committed_items, what_stays
 from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage
-from claim_check_ops.operations.events.loads import committed_items, what_stays
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted, operator, printable

@@ -25,8 +25,8 @@ from claim_check_ops.operations.dlq.replacement import may_need_another_file
 from claim_check_ops.operations.dlq.selecting import check_other_tenants, messages_with_id
 from claim_check_ops.operations.dlq.uploads import LOAD_GIVEN_UP, NEWER_UPLOAD, SUPERSEDED, is_by_name
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, Document, days_left, details, files_of, message_document
+from claim_check_ops.operations.events.advice import LOADED_TWICE, UPLOAD_AGAIN, committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.loads import LOADED_TWICE, UPLOAD_AGAIN, committed_items
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.error_texts import common_text
 from claim_check_ops.shell.text import counted, format_duration, iso

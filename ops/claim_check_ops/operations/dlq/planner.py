@@ -17,8 +17,8 @@ from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.operations.dlq import uploads
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.events.advice import NEW_IDENTITY
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck, PayloadState
-from claim_check_ops.operations.events.republishing import NEW_IDENTITY
 from claim_check_ops.shell.aws import Queue, find_queue, location
 from claim_check_ops.shell.suggestions import suggest
 

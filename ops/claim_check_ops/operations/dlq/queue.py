@@ -33,9 +33,9 @@ from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.components import Ingest
 from claim_check_ops.operations.dlq.ingests import NoRows, NotificationInspector, queue_settings
 from claim_check_ops.operations.dlq.role import ConsumerRole
+from claim_check_ops.operations.events.advice import ONLY_HERE
 from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, MessageInspector, Origins
 from claim_check_ops.operations.events.lookup import MAX_ROWS
-from claim_check_ops.operations.events.republishing import ONLY_HERE
 from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest
 
@@ -71,7 +71,7 @@ class Observer:
 
 
 class Source(Protocol):
-    """A place that holds dead-lettered messages: the queue, read by a `DeadLetterReader`, or its archive."""
+    """A place that holds dead letters: the queue, read by a `DeadLetterReader`, its archive, or inbox rows."""
 
     @property
     def name(self) -> str:
@@ -89,9 +89,6 @@ class Source(Protocol):
 
     def remove(self, taken: Sequence[Delivery]) -> Collection[str]:
         """Delete messages, and return the IDs of any that couldn't be deleted."""
-
-    def give_back(self) -> Collection[str]:
-        """Make the remaining messages visible again, and return the IDs of any that stay hidden until their timeout."""
 
 
 def is_at_limit(source: Source) -> bool:
@@ -142,10 +139,6 @@ class ArchiveSource:
     def remove(self, taken: Sequence[Delivery]) -> set[str]:
         messages = [self._taken[delivery.sqs_message_id] for delivery in taken]
         return {message.id for message in self._archive.remove(messages)}
-
-    def give_back(self) -> set[str]:
-        """Release nothing, because archived messages are never hidden."""
-        return set()
 
 
 Visit: TypeAlias = Callable[[Source, Sequence[DeadLetteredMessage]], object]

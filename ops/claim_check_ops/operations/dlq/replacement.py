@@ -50,7 +50,6 @@ from claim_check.payloads.text import charset_of, declared_decoding
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.preparation import SMALL_BYTES
 from claim_check.publish.sending import send_all
-from claim_check.runtime import Retry
 from claim_check.spec import object_keys, tables
 from claim_check.spec.limits import DAY_SECONDS, SQS_MAX_VISIBILITY_SECONDS
 from claim_check.spec.media_types import UNKNOWN_TYPE, has_extension, media_type_of
@@ -67,11 +66,11 @@ from claim_check_ops.operations.dlq.order import OVERTAKES_DEAD_LETTERS
 from claim_check_ops.operations.dlq.planner import MAY_BE_REPEATED, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Observer, Sample, Source
 from claim_check_ops.operations.dlq.selecting import messages_with_id, require_certain_tenant
+from claim_check_ops.operations.dlq.sending import SEND_RETRY
 from claim_check_ops.operations.dlq.uploads import current_upload, described, dropped_original
+from claim_check_ops.operations.events.advice import ITEMS_ARE_NOT_ROWS, ONLY_HERE, committed_items, how_to_finish
 from claim_check_ops.operations.events.attempts import Baseline, has_failed_since
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, redacted
-from claim_check_ops.operations.events.loads import committed_items
-from claim_check_ops.operations.events.republishing import ITEMS_ARE_NOT_ROWS, ONLY_HERE, how_to_finish
 from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted, format_size
@@ -92,7 +91,6 @@ _FILE_ERRORS: Final = frozenset(
     }
 )
 _GIVEN_UP: Final[dict[Status, Outcome]] = {Status.SKIPPED: "skipped", Status.ERASED: "erased"}
-_RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 _POLL_SECONDS: Final = 1.0
 _DERIVED_GENERATION: Final = 1
 """The key generation that `PayloadReader.derive` uses, which a replacement must not reuse."""
@@ -355,7 +353,7 @@ class Replacement:
         delivery = _with_envelope(self.message.delivery, self.old, new, bucket=self._writer.bucket)
         message = _outgoing(delivery, self._queue, reason=self.message.reason, token=row.token, now=dlq.runtime.now())
         with _step("The file is replaced, but its message was not sent", needs="sqs:SendMessage on the queue"):
-            (result,) = send_all(dlq.queue, self._queue.url, [message], retry=_RETRY, runtime=dlq.runtime)
+            (result,) = send_all(dlq.queue, self._queue.url, [message], retry=SEND_RETRY, runtime=dlq.runtime)
             if result.sqs_message_id is None:
                 raise PublishError(result.error_code)
         return result.sqs_message_id

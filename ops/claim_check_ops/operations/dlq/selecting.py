@@ -19,9 +19,9 @@ from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Sample
 from claim_check_ops.operations.dlq.uploads import dropped_original
 from claim_check_ops.operations.dlq.views import why_unseen
+from claim_check_ops.operations.events.advice import next_step
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.lookup import END_OF_TIME, MAX_ROWS, EventIds, find, tenant_of
-from claim_check_ops.operations.events.row_advice import next_step
 from claim_check_ops.operations.events.selection import Selection, if_expired
 from claim_check_ops.shell.suggestions import suggest
 

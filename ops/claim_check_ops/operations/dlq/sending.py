@@ -32,9 +32,9 @@ from claim_check_ops.operations.dlq.pace import Limit, Pace, calls
 from claim_check_ops.operations.dlq.planner import ROW_EXPIRED, Planned, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
 from claim_check_ops.operations.dlq.report import Accounts, Moved, Report
+from claim_check_ops.operations.events.advice import ONLY_HERE
 from claim_check_ops.operations.events.attempts import Baseline
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.republishing import ONLY_HERE
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import Queue
 from claim_check_ops.shell.text import counted
@@ -44,7 +44,7 @@ WINDOW: Final = 100
 
 _SETTLE_SECONDS: Final = 30.0
 _CHECK_SECONDS: Final = 2.0
-_RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
+SEND_RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 
 OnProgress: TypeAlias = Callable[[str, int, int], object]
 """Called with the current step, even while it waits, and the messages and payload bytes sent since the last call."""
@@ -344,7 +344,7 @@ class Redrive:
         """Send one batch as soon as the rate allows, and delete each message whose copy SQS confirms."""
         self._wait_for_pace(steps)
         copies = [self._copy_of(step) for step in steps]
-        results = send_all(self._dlq.queue, _queue(steps[0]).url, copies, retry=_RETRY, runtime=self._runtime)
+        results = send_all(self._dlq.queue, _queue(steps[0]).url, copies, retry=SEND_RETRY, runtime=self._runtime)
         if not any(result.sqs_message_id or result.sender_fault for result in results):
             raise Stopped(f"SQS is not accepting messages: {results[0].error_code}")
         moved = []

@@ -17,8 +17,8 @@ from claim_check.spec.object_keys import key_hash
 from claim_check.spec.wire_format import COMPRESSED_ENVELOPE_VERSION
 from claim_check_ops.operations.dlq.ingests import DeadLetteredNotification
 from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Sample
+from claim_check_ops.operations.events.advice import committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.loads import committed_items
 from claim_check_ops.operations.events.originals import address_of, object_of_message
 from claim_check_ops.operations.events.row_views import row_document
 from claim_check_ops.shell.running_command import running_command

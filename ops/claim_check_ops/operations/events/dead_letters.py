@@ -25,8 +25,7 @@ from claim_check.errors import (
     Unavailable,
     UntrustedReference,
 )
-from claim_check.foreign.reading import for_decoder
-from claim_check.foreign.records import recorded_translator, without_record
+from claim_check.foreign.reading import for_decoder, recorded_translator, without_record
 from claim_check.inbox import InboxReader, InboxRow, Status
 from claim_check.inbox.rows import PAUSED, WAITED_TOO_OFTEN, replaced_key
 from claim_check.messages.delivery import Delivery

@@ -11,8 +11,8 @@ from claim_check.inbox.rows import NEVER
 from claim_check.messages.envelope_codec import decode
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.object_keys import key_hash
+from claim_check_ops.operations.events.advice import committed_items
 from claim_check_ops.operations.events.dead_letters import redacted
-from claim_check_ops.operations.events.loads import committed_items
 from claim_check_ops.shell.text import camel_case, format_size, iso
 
 _TIMES: Final = ("first_seen_at", "updated_at", "lease_until")

@@ -33,9 +33,9 @@ from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
 from claim_check_ops.operations.dlq.report import Moved
 from claim_check_ops.operations.dlq.sending import Redrive
 from claim_check_ops.operations.dlq.uploads import NEWER_UPLOAD
+from claim_check_ops.operations.events.advice import NEW_IDENTITY, how_to_finish, how_to_republish
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck
 from claim_check_ops.operations.events.lookup import END_OF_TIME, tenant_of
-from claim_check_ops.operations.events.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
@@ -147,10 +147,6 @@ class InboxSource:
 
     def remove(self, taken: Sequence[Delivery]) -> set[str]:  # noqa: ARG002 - required by Source
         """Delete nothing, because a rerun keeps its rows."""
-        return set()
-
-    def give_back(self) -> set[str]:
-        """Release nothing, because rows are never hidden."""
         return set()
 
 

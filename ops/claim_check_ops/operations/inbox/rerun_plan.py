@@ -26,8 +26,7 @@ from claim_check_ops.operations.dlq.redrive import Plan, Preview, Progress
 from claim_check_ops.operations.dlq.report import Report, Stayed
 from claim_check_ops.operations.dlq.sending import RedriveOptions
 from claim_check_ops.operations.dlq.views import Document
-from claim_check_ops.operations.events.loads import what_stays
-from claim_check_ops.operations.events.republishing import how_to_finish, how_to_republish
+from claim_check_ops.operations.events.advice import how_to_finish, how_to_republish, what_stays
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.operations.inbox.restore.recovery import (

@@ -15,9 +15,8 @@ from claim_check.inbox.kept_messages import COPY_BYTES
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import KIB
 from claim_check_ops.operations.dlq.inbox_copies import kept_delivery, why_no_copy
+from claim_check_ops.operations.events.advice import how_to_republish, next_step
 from claim_check_ops.operations.events.lookup import find, find_completed
-from claim_check_ops.operations.events.republishing import how_to_republish
-from claim_check_ops.operations.events.row_advice import next_step
 from claim_check_ops.operations.inbox.rerun import KeptMessages, RerunPlanner
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import iso, operator, printable

@@ -18,8 +18,8 @@ from claim_check.inbox.rows import NEVER, replaced_key
 from claim_check.messages.delivery import is_fifo
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check.settings import ConsumerSettings
+from claim_check_ops.operations.events.advice import NEW_IDENTITY
 from claim_check_ops.operations.events.lookup import tenant_of
-from claim_check_ops.operations.events.republishing import NEW_IDENTITY
 from claim_check_ops.operations.inbox.rerun import CompletedEvents
 from claim_check_ops.operations.inbox.skip import can_be_skipped
 from claim_check_ops.shell.suggestions import suggest

@@ -19,8 +19,8 @@ from claim_check.publish.parallel import ParallelCalls
 from claim_check.spec.tables import is_database_url
 from claim_check_ops.operations.dlq import uploads
 from claim_check_ops.operations.dlq.planner import Planned
+from claim_check_ops.operations.events.advice import how_to_finish
 from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, PayloadCheck
-from claim_check_ops.operations.events.republishing import how_to_finish
 from claim_check_ops.operations.inbox.rerun import ALREADY_COMPLETED, CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.operations.inbox.restore.former import InboxComparison, MissingEvents
 from claim_check_ops.operations.inbox.restore.outboxes import OutboxComparison, compare_with_outboxes

@@ -11,7 +11,7 @@ from claim_check.inbox import PAUSED
 from claim_check.states.event_state import state_of
 from claim_check.testing.clock import START
 from claim_check_ops.operations.dlq.report import Moved, Report
-from claim_check_ops.operations.events.loads import what_stays
+from claim_check_ops.operations.events.advice import what_stays
 from claim_check_ops.operations.send_outcomes import state_document, state_text
 from tests.support import status_world
 from tests.support.status_world import reader, row

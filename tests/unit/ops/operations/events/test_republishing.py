@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from claim_check.inbox.rows import DELETED, Position
-from claim_check_ops.operations.events.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
+from claim_check_ops.operations.events.advice import NEW_IDENTITY, how_to_finish, how_to_republish
 from claim_check_ops.operations.inbox.rerun import KeptMessages, RerunPlanner
 from tests.support.harness import Fakes
 from tests.support.partner_world import PartnerWorld

@@ -5,14 +5,15 @@ from types import SimpleNamespace
 import pytest
 from typer.testing import CliRunner
 
-from claim_check_ops.cli import app, ingest
+from claim_check_ops.cli import app
+from claim_check_ops.discovery.catalog import Catalog
 from tests.support.scripted_aws import scripted_aws
 
 
 @pytest.fixture
 def aws(monkeypatch):
     settings = SimpleNamespace(bucket="drops", ledger_table="ledger")
-    monkeypatch.setattr(ingest, "ingest_settings", lambda *_, **__: settings)
+    monkeypatch.setattr(Catalog, "one", lambda *_: SimpleNamespace(settings=settings))
     with scripted_aws(monkeypatch) as server:
         server.respond = lambda _: (200, {}, b"{}")
         yield server
