@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -67,7 +66,7 @@ class Environment:
             wire_format=wire_format,
         )
 
-    def of_consumer(self, more: Mapping[str, str]) -> dict[str, str]:
+    def of_consumer(self, more: dict[str, str]) -> dict[str, str]:
         """Return the variables of a function or worker, including ``more``."""
         queue = self.queue_consumer.queue
         redrive: sqs.DeadLetterQueue | None = getattr(queue.queue, "dead_letter_queue", None)
