@@ -5,7 +5,8 @@ from html import escape
 from importlib.resources import files
 from typing import Final
 
-from claim_check_ops.shell.terminal import NOTHING, format_duration, iso
+from claim_check_ops.shell.terminal import NOTHING
+from claim_check_ops.shell.text import format_duration, iso
 from demo.scenario import Row, Scenario
 from demo.timeline import Segment
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from benchmarks.orders import order_event
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.stored_data import TENANT, Pipeline
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

@@ -30,7 +30,7 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.operations.verify.events import TENANT
 from claim_check_ops.shell.aws import get_queue
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from demo.waiting import wait_until
 from tests.support.deployed import command_environment, run_command
 from tests.support.settling import settle

@@ -17,7 +17,7 @@ from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check_examples.documents import UnreadableFile
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from demo.deployment import Deployment, variables_of
 from demo.waiting import wait_until
 from tests.support.deployed import run_command

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.releases.released_code import NEWEST, files_of
 from tests.support.stored_data import Pipeline
 

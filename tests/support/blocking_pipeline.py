@@ -29,7 +29,7 @@ class BlockingPipeline:
 
         monkeypatch.setattr(DeadLetterQueue, "of", classmethod(of))
         monkeypatch.setattr(ConsumerSettings, "from_environment", lambda *_: self.settings)
-        monkeypatch.setattr("claim_check_ops.discovery.deployments.archive_bucket", lambda *_: None)
+        monkeypatch.setattr("claim_check_ops.discovery.catalog.Catalog.archive_bucket", lambda *_: None)
         monkeypatch.setattr(wiring, "inbox_table", lambda _: inbox)
         monkeypatch.setattr("time.time", world.clock.now)
 

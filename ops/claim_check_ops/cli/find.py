@@ -215,8 +215,3 @@ def _gaps(result: SearchResult) -> Iterator[str]:
         yield from terminal.wrapped(f"{', '.join(names)}: {text}".removeprefix(": "), indent=2)
         if command is not None:
             yield from wrapped_command(command, indent=4)
-
-
-def partial_loads(events: Sequence[FoundEvent]) -> list[str]:
-    """Until the console has switched."""
-    return SearchResult(events=events, gaps=(), searched=()).partial_loads

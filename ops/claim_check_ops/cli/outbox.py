@@ -183,6 +183,3 @@ def _cells(row: dict[str, Any]) -> tuple[object, ...]:
     due = f"in {format_duration(row['dueInSeconds'])}" if row["dueInSeconds"] else None
     event = row["messageId"], row["eventType"], row["groupId"]
     return row["key"], row["state"], reason, row["attempts"], format_duration(row["ageSeconds"]), due, *event
-
-
-MEANINGS, keys_in_group_order = outbox.MEANINGS, outbox.keys_in_group_order  # until the console has switched

@@ -131,6 +131,3 @@ def _lines(result: Status, *, is_limited: bool = False) -> Iterator[str]:
             for line in finding.cause_lines:
                 yield from wrapped(line, indent=6)
             yield from wrapped_command(finding.command or "", indent=6)
-
-
-headline = Status.headline.fget  # until the console has switched

@@ -8,6 +8,7 @@ import socket
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from decimal import Decimal
+from itertools import takewhile
 from typing import Any, Final
 
 from claim_check.messages.json_fields import format_time
@@ -15,6 +16,8 @@ from claim_check.messages.json_fields import format_time
 INLINE_COMMAND: Final = re.compile(r"""`(?:claim-check|aws) (?:'[^']*'|"[^"]*"|[^`'"])*`""")
 """Matches a command between backticks in a sentence. Its quoted arguments can contain backticks too."""
 
+_PLACEHOLDER: Final = "…"
+_TOKEN: Final = re.compile(r"'[^']*'|\"[^\"]*\"|[\w.,-]*\d[\w-]*|\w+|.", re.DOTALL)
 _UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "min"))
 _QUOTED: Final = re.compile(r""""[^"]*"|'[^']*'""")
 
@@ -98,3 +101,24 @@ def format_size(size: float) -> str:
         if size >= 1000**power:
             return f"{size / 1000**power:,.1f} {unit}"
     return counted(int(size), "byte")
+
+
+def without_fix(text: str | None) -> str:
+    """Return what an error message says went wrong, without the advice that follows "Fix:"."""
+    return (text or "").partition(" Fix: ")[0].removesuffix(".")
+
+
+def common_text(first: str, second: str) -> str:
+    """Merge two error messages, with "…" where they differ. The result can be merged with further messages."""
+    if first == second:
+        return first
+    ours, theirs = _TOKEN.findall(first), _TOKEN.findall(second)
+    if len(ours) == len(theirs):
+        return "".join(one if one == other else _PLACEHOLDER for one, other in zip(ours, theirs, strict=True))
+    start = _common_start(ours, theirs)
+    end = _common_start(ours[len(start) :][::-1], theirs[len(start) :][::-1])
+    return "".join([*start, _PLACEHOLDER, *reversed(end)])
+
+
+def _common_start(ours: list[str], theirs: list[str]) -> list[str]:
+    return [one for one, _ in takewhile(lambda pair: pair[0] == pair[1], zip(ours, theirs, strict=False))]

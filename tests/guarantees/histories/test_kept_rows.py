@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from claim_check.aws import wiring
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.simulation.shop import HANDLER, LARGE, inline
 
 

@@ -10,7 +10,7 @@ from aws_cdk import aws_s3 as s3
 from claim_check import InvalidPayload, RetryLater
 from claim_check.settings import IngestSettings
 from claim_check_cdk import ArchiveOptions, DlqMonitor, FifoOptions, ForeignMessages, S3Ingest
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.runbook import SECURITY, commands_in, erasure_commands, row_about, section
 from tests.support.simulation.shop import APPLY_DELETE, APPLY_PUT, HANDLER_PACKAGE, TENANT, Broken, csv_file, inline
 from tests.support.simulation.subscribers import CONSUMERS, Subscribers

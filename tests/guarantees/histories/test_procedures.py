@@ -15,7 +15,7 @@ from claim_check import AlreadyStaged, Event, Producer, sql
 from claim_check.outbox import Outbox as StagingOutbox
 from claim_check_cdk import ClaimCheckPipeline, DomainTable, ForeignMessages, Outbox
 from claim_check_examples import sales
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.pages import DOCS
 from tests.support.runbook import commands_in, row_about, section, with_links
 from tests.support.simulation.shop import (

@@ -7,7 +7,7 @@ import pytest
 from claim_check import AlreadyStaged, Event
 from claim_check.settings import RelaySettings
 from claim_check_cdk import Outbox
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.examples import load
 from tests.support.simulation.clock import DAY
 from tests.support.simulation.shop import HANDLER, HANDLER_PACKAGE, Shop, pipeline

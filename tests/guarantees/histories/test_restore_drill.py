@@ -12,7 +12,7 @@ from claim_check import Event, Table
 from claim_check.outbox import Outbox
 from claim_check.spec.tables import TTL
 from claim_check.sql import connecting as postgres
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.runbook import section, steps
 from tests.support.simulation.shop import TENANT, csv_file
 from tests.support.simulation.warehouse import CONSUMERS, Warehouse

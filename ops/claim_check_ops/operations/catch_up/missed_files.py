@@ -24,12 +24,13 @@ from claim_check.drops.file_rows import (
     read_files,
     row_key,
 )
-from claim_check.drops.notifications import claim_of_stored, event_of, is_folder
+from claim_check.drops.notifications import claim_of_stored, is_folder
 from claim_check.drops.repeated_uploads import why_not_replaced
 from claim_check.errors import AccessDenied, InvalidSetting, LostLease, Unavailable
 from claim_check.inbox import Status
 from claim_check.inbox.rows import NEVER
 from claim_check.messages.delivery import OutgoingMessage
+from claim_check.messages.dropped_files import event_of
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
 from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim

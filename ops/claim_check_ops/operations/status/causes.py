@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from claim_check.errors import ErrorCode
 from claim_check_ops.operations.events.dead_letters import QUOTED, redacted
 from claim_check_ops.operations.status.model import Cause
-from claim_check_ops.shell.error_texts import common_text
+from claim_check_ops.shell.text import common_text
 
 if TYPE_CHECKING:
     from claim_check.inbox import InboxRow

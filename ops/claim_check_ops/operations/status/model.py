@@ -7,8 +7,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Literal
 
 from claim_check.errors import ErrorCode
-from claim_check_ops.shell.error_texts import without_fix
-from claim_check_ops.shell.text import camel_case, counted, format_duration
+from claim_check_ops.shell.text import camel_case, counted, format_duration, without_fix
 
 State = Literal["unhealthy", "unknown", "healthy"]
 

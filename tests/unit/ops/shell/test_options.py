@@ -20,7 +20,7 @@ from claim_check_ops.shell.options import (
     parse_size,
     parse_whole_seconds,
 )
-from claim_check_ops.shell.terminal import format_duration
+from claim_check_ops.shell.text import format_duration
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,6 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from claim_check_ops.local.batch_calls import allow_batch_calls
 from claim_check_ops.local.function_output import FunctionOutput
 from claim_check_ops.local.monitoring import QueueMetrics
 from claim_check_ops.operations.dlq.role import ConsumerRole
@@ -85,19 +84,3 @@ def test_metrics_are_emitted_for_a_function_on_the_second_page_of_event_source_m
     QueueMetrics(emulator).emit()
     data = [datum for call in emulator.cloudwatch.put_metric_data.mock_calls for datum in call.kwargs["MetricData"]]
     assert {datum["Dimensions"][0]["Value"] for datum in data} == {"orders", "handle-orders"}
-
-
-def test_iam_policies_get_sqs_batch_actions_even_when_the_first_page_of_policies_is_empty():
-    iam = boto3.client("iam", "us-east-1", aws_access_key_id="test", aws_secret_access_key="test")
-    role = {"Path": "/", "RoleName": "r", "RoleId": "i" * 16, "Arn": "a" * 20, "CreateDate": datetime.now(UTC)}
-    policy = {"RoleName": "r", "PolicyName": "second"}
-    document = '{"Statement": [{"Action": "sqs:SendMessage"}]}'
-    widened = '{"Statement": [{"Action": ["sqs:SendMessage", "sqs:SendMessageBatch"]}]}'
-    with Stubber(iam) as stubber:
-        stubber.add_response("list_roles", {"Roles": [role]})
-        stubber.add_response("list_role_policies", {"PolicyNames": [], "IsTruncated": True, "Marker": "m"})
-        stubber.add_response("list_role_policies", {"PolicyNames": ["second"]}, {"RoleName": "r", "Marker": "m"})
-        stubber.add_response("get_role_policy", {**policy, "PolicyDocument": document})
-        stubber.add_response("put_role_policy", {}, {**policy, "PolicyDocument": widened})
-        allow_batch_calls(Mock(iam=iam, enforce_iam=True))
-        stubber.assert_no_pending_responses()

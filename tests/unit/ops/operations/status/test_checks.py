@@ -27,7 +27,7 @@ from claim_check_ops.operations.status.collect import read_alarms, read_componen
 from claim_check_ops.operations.status.model import Component, Finding
 from claim_check_ops.shell import aws
 from claim_check_ops.shell.suggestions import aws_for_emulator
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.fakes.aws_clients import FakeCloudWatch, FakeSqs
 from tests.support.fakes.outbox_table import FakeOutboxTable
 from tests.support.status_world import (
