@@ -21,10 +21,10 @@ from claim_check_cdk.base.tokens import known, known_seconds
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.functions.versions import renew_version_on_replacement
-from claim_check_cdk.rules.findings import Finding, check_final_template
-from claim_check_cdk.rules.mapped_functions import LAMBDA_DEFAULT_SECONDS
+from claim_check_cdk.rules.findings import Finding, check_resource
+from claim_check_cdk.rules.functions import LAMBDA_DEFAULT_SECONDS
 from claim_check_cdk.rules.resource_policies import covers, listed
-from claim_check_cdk.rules.template import Templates
+from claim_check_cdk.rules.template import Resource
 from claim_check_cdk.stores.exclusive import use_alone
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
@@ -131,7 +131,7 @@ def allow_loop_if_granted(function: lambda_.IFunction, queue: sqs.IQueue) -> Non
     if isinstance(resource, lambda_.CfnFunction):
         aspect = _AllowLoop(function, queue)
         Aspects.of(resource).add(aspect, priority=_PRIORITY)
-        check_final_template(function, aspect.announce)
+        check_resource(function, aspect.announce)
 
 
 @jsii.implements(IAspect)
@@ -146,9 +146,8 @@ class _AllowLoop:
             node.recursive_loop = _ALLOW
             self._has_allowed = True
 
-    def announce(self, templates: Templates) -> Iterator[Finding]:
-        resource = templates.resource_of(self._function) if self._has_allowed else None
-        if resource is not None and resource.raw("RecursiveLoop") == _ALLOW:
+    def announce(self, resource: Resource) -> Iterator[Finding]:
+        if self._has_allowed and resource.raw("RecursiveLoop") == _ALLOW:
             reason = "the function may publish to its own queue, so Lambda won't stop it, even if the loop never ends"
             fix = "none if that's intended; to stop it after about 16 rounds, set its recursive_loop to TERMINATE"
             yield Finding("recursive-loop", resource, f"RecursiveLoop = {_ALLOW}", reason, fix)

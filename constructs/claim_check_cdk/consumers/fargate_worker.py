@@ -30,7 +30,7 @@ from claim_check_cdk.consumers.queue_consumer import QueueConsumer, check_handle
 from claim_check_cdk.functions.claim_check_function import is_for_emulator, make_log_group
 from claim_check_cdk.functions.sizing import ConsumerSize, fix_for_size, ways_to_need_less
 from claim_check_cdk.monitoring.alarm_set import MESSAGES_VISIBLE, PERIOD_SECONDS, queue_metrics
-from claim_check_cdk.policies.policy_size import check_policies_at_synth
+from claim_check_cdk.rules.parts import check_policies_at_synth
 from claim_check_cdk.stores.exclusive import consume_alone
 from claim_check_cdk.stores.postgres_store import PostgresStore
 

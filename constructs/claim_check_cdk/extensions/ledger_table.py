@@ -10,8 +10,7 @@ from constructs import Construct
 
 from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, TTL
 from claim_check_cdk.base.arguments import checks_arguments
-from claim_check_cdk.stores.retained_table import RetainedTable
-from claim_check_cdk.stores.tables import make_table
+from claim_check_cdk.stores.tables import RetainedTable, make_table
 
 
 @checks_arguments()

@@ -19,7 +19,7 @@ from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.parts import PipelineBucket, PipelineInbox
 from claim_check_cdk.pipeline.props import PipelineProps
 from claim_check_cdk.policies.payload_role import PayloadRole
-from claim_check_cdk.queues.message_queue import group_settings
+from claim_check_cdk.queues.queue_arguments import group_settings
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.routes.subscription import (
     Topic,
