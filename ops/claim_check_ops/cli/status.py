@@ -10,7 +10,7 @@ from typing import Annotated, Final
 import typer
 
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
-from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, Target, discover
+from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, Target, discover, one_name
 from claim_check_ops.discovery.inventory import new_inventory
 from claim_check_ops.operations.status.collect import collect_status
 from claim_check_ops.operations.status.minute_cache import MinuteCache
@@ -30,6 +30,9 @@ def status(
         typer.Option("--consumer", "--component", help="Only this component, such as Shop/orders. Default: all."),
     ] = None,
     function: Annotated[str | None, typer.Option(help="Select the consumer by its Lambda function.")] = None,
+    stack: Annotated[
+        str | None, typer.Option(help="Only the components of this CloudFormation stack, and of its nested stacks.")
+    ] = None,
     stuck_after: Annotated[
         float,
         typer.Option(
@@ -85,13 +88,16 @@ def status(
     is in ALARM. Exits with 2 if nothing is known to be wrong but something couldn't be read, or on a usage error.
     """
     cache = MinuteCache(local=running_command().local)
+    with terminal.exit_codes():
+        one_name(stack=stack, consumer=consumer)
+        one_name(stack=stack, function=function)
     target = Target(name=consumer, function=function)
-    is_limited = discover().is_limited_by_shell(target)
+    is_limited = stack is None and discover().is_limited_by_shell(target)
 
     def refresh() -> State:
         with new_inventory(terminal.warn), cache.in_use():
             with terminal.exit_codes(failed=terminal.WRONG_USE):
-                result = collect_status(target, stuck_after=stuck_after)
+                result = collect_status(target, stack=stack, stuck_after=stuck_after)
             document = {**result.document(), "limitedByShell": is_limited}
             terminal.show(document, *_lines(result, is_limited=is_limited), as_json=as_json, in_place=watch)
         return result.state

@@ -33,7 +33,14 @@ from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery import components as deployed
 from claim_check_ops.discovery.catalog import UNNAMED, Target, discover
 from claim_check_ops.discovery.file_routes import RouteFault, route_faults
-from claim_check_ops.discovery.inventory import DeployedFunction, Inventory, settings_of, unreadable, why_unreadable
+from claim_check_ops.discovery.inventory import (
+    DeployedFunction,
+    Inventory,
+    NoDeployment,
+    settings_of,
+    unreadable,
+    why_unreadable,
+)
 from claim_check_ops.operations.dlq.announcement import Running, running
 from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.events.completed_rows import some_completed_rows
@@ -142,13 +149,22 @@ class Region:
     """Whether ``--function`` was passed. Finding an archive lists all functions, so that then needs a reason."""
 
 
-def collect_status(target: Target = UNNAMED, *, stuck_after: float = DEFAULT_STUCK_SECONDS) -> Status:
-    """Return the status of one component, or of all."""
-    catalog = discover()
+def collect_status(
+    target: Target = UNNAMED, *, stack: str | None = None, stuck_after: float = DEFAULT_STUCK_SECONDS
+) -> Status:
+    """Return the status of one component, of a stack and its nested stacks, or of everything."""
+    catalog = discover() if stack is None else discover({})
     inventory = catalog.inventory
-    deployments = catalog.all(target)
-    whole_account = target.is_empty and not catalog.is_limited_by_shell()
-    unread = unreadable(inventory.functions) if whole_account else []
+    whole_account = stack is None and target.is_empty and not catalog.is_limited_by_shell()
+    stacks = [] if stack is None else _with_nested(inventory, stack)
+    if stacks:
+        functions = [function for name in stacks for function in catalog.functions(name)]
+        deployments, unread = deployed.components_among(functions), unreadable(functions)
+        if not (deployments or unread):
+            raise NoDeployment(f"Stack {stack} has no consumer, outbox, or other component. Fix: name another stack")
+    else:
+        deployments = catalog.all(target)
+        unread = unreadable(inventory.functions) if whole_account else []
     cloudwatch = aws.client("cloudwatch")
     sqs = aws.client("sqs")
 
@@ -174,13 +190,16 @@ def collect_status(target: Target = UNNAMED, *, stuck_after: float = DEFAULT_STU
     components = [component for read in started for component in read.result() or ()]
     components += map(_unread_function, unread)
 
-    other_alarms = _add_alarms(components, alarms.result() or ())
-    if whole_account:
-        components += other_alarms
+    names = {resource.get("PhysicalResourceId") for name in stacks for resource in inventory.stack_resources(name)}
+    components += _add_alarms(components, alarms.result() or (), lambda alarm: whole_account or alarm.name in names)
     if failed_reads := account_reads.failed + component_reads.failed:
         components.append(Component(kind="account", name=account, findings=list(checks.unknown(failed_reads))))
     components.sort(key=attrgetter("rank"))
     return Status(account=account, region=sqs.meta.region_name, at=iso(time.time()), components=components)
+
+
+def _with_nested(inventory: Inventory, stack: str) -> list[str]:
+    return [stack, *(name for nested in inventory.nested_stacks(stack) for name in _with_nested(inventory, nested))]
 
 
 def _unread_function(function: DeployedFunction) -> Component:
@@ -218,16 +237,19 @@ def _start_leftovers(
     return started
 
 
-def _add_alarms(components: Iterable[Component], alarms: Iterable[Alarm]) -> list[Component]:
-    """Add each alarm to its component's findings, and return new components for alarms that have no component."""
+def _add_alarms(
+    components: Iterable[Component], alarms: Iterable[Alarm], is_in_scope: Callable[[Alarm], bool]
+) -> list[Component]:
+    """Add each alarm to its component's findings, and return new components for the other alarms in scope."""
     by_name = defaultdict[str, list[Alarm]](list)
     for alarm in alarms:
         by_name[alarm.component].append(alarm)
     for component in components:
         component.findings += checks.active_alarms(by_name.pop(component.name, []))
     return [
-        Component(kind="alarm", name=name, findings=list(checks.active_alarms(others)))
+        Component(kind="alarm", name=name, findings=findings)
         for name, others in by_name.items()
+        if (findings := list(checks.active_alarms(filter(is_in_scope, others))))
     ]
 
 

@@ -12,6 +12,9 @@ from benchmarks.large_archive import LargeArchive
 from claim_check.errors import Unavailable
 from claim_check.settings import DeadLetterSettings, WebhookSettings
 from claim_check.testing.clock import START
+from claim_check_ops.discovery.inventory import Inventory
+from claim_check_ops.operations.status import collect
+from claim_check_ops.operations.status.facts import Alarm
 from claim_check_ops.shell import aws
 from tests.support.status_world import (
     DLQ,
@@ -206,3 +209,37 @@ def test_status_says_if_the_shells_variables_have_chosen_the_consumer(command) -
     assert "unset them" in command.run("status")[1]
     assert json.loads(command.run("status", "--json")[1])["limitedByShell"] is True
     assert "unset them" not in command.run("status", "--consumer", "documents")[1]
+
+
+@pytest.fixture
+def stacks(command: Command, monkeypatch: pytest.MonkeyPatch) -> Command:
+    """``Shop`` has a consumer, and another in a nested stack. ``Billing`` has one, and so does the shell."""
+    command.services.functions.functions = {
+        name: VARIABLES | {"CLAIM_CHECK_CONSUMER": name} for name in ("orders", "scans", "invoices")
+    }
+    nested = {"ResourceType": "AWS::CloudFormation::Stack", "PhysicalResourceId": "arn:aws:::0:stack/Shop-Scans/1"}
+    resources = {
+        "Shop": [{"PhysicalResourceId": "orders"}, {"PhysicalResourceId": "Shop-Errors"}, nested],
+        "Shop-Scans": [{"PhysicalResourceId": "scans"}],
+        "Network": [],
+    }
+    alarms = [Alarm(name=f"{stack}-Errors", component=f"{stack}/producer", runbook="") for stack in ("Shop", "Billing")]
+    monkeypatch.setattr(Inventory, "stack_resources", lambda _, stack: resources[stack])
+    monkeypatch.setattr(Inventory, "workers", lambda *_: [])
+    monkeypatch.setattr(collect, "read_alarms", lambda _: alarms)
+    return command
+
+
+def test_stack_selects_its_own_and_its_nested_stacks_components_and_alarms(stacks: Command) -> None:
+    document = json.loads(stacks.run("status", "--stack", "Shop", "--json")[1])
+    assert {one["name"] for one in document["components"]} == {"orders", "scans", "Shop/producer"}
+    assert not document["limitedByShell"]
+
+
+@pytest.mark.parametrize(
+    "words, problem",
+    [("Network", "has no consumer"), ("Shop --consumer orders", "together"), ("Shop --function orders", "together")],
+)
+def test_stack_is_refused_if_it_has_no_component_or_conflicts(stacks: Command, words: str, problem: str) -> None:
+    code, _, error = stacks.run("status", "--stack", *words.split())
+    assert (code, problem in error) == (2, True)
