@@ -10,7 +10,7 @@ from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
 from claim_check_ops.operations.erase.erasure import prepare
 from claim_check_ops.operations.erase.report import ErasureReport
-from claim_check_ops.operations.inbox.restore.outbox_routes import routes_to
+from claim_check_ops.operations.inbox.restore.outboxes import routes_to
 from claim_check_ops.operations.reconcile import find_scope
 from tests.support.pages import ROOT
 from tests.support.status_world import VARIABLES, Command
