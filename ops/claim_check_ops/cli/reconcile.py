@@ -17,7 +17,7 @@ from claim_check.reconciliation.unreceived import UnreceivedPayload
 from claim_check.settings import ReconcilerSettings
 from claim_check.spec.object_keys import key_hash
 from claim_check_ops.discovery.catalog import discover
-from claim_check_ops.operations.events.republishing import REPEAT_CALL
+from claim_check_ops.operations.events.advice import REPEAT_CALL
 from claim_check_ops.operations.reconcile import compare, find_scope
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_duration, parse_whole_seconds

@@ -25,7 +25,7 @@ from claim_check.settings import ProducerSettings, WireFormat
 from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.producer_lookup import producer_settings, subscribers_of
 from claim_check_ops.discovery.start_check import CannotStart
-from claim_check_ops.operations.events.loads import LOADED_TWICE
+from claim_check_ops.operations.events.advice import LOADED_TWICE
 from claim_check_ops.operations.send import (
     STDIN,
     File,

@@ -20,7 +20,7 @@ from claim_check_ops.discovery.former_retention import former_retention_of
 from claim_check_ops.discovery.inventory import DeploymentNotFound, current_inventory
 from claim_check_ops.discovery.producer_lookup import producer_output
 from claim_check_ops.operations.catch_up.missed_files import CatchUp, File, State
-from claim_check_ops.operations.events.republishing import IF_FILES_ARE_SHARED
+from claim_check_ops.operations.events.advice import IF_FILES_ARE_SHARED
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted, iso

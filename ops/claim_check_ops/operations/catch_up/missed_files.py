@@ -40,7 +40,7 @@ from claim_check.runtime import Retry
 from claim_check.settings import DEDUPLICATING_MODES
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS
-from claim_check_ops.operations.events.republishing import IF_FILES_ARE_SHARED
+from claim_check_ops.operations.events.advice import IF_FILES_ARE_SHARED
 from claim_check_ops.shell.text import iso
 
 if TYPE_CHECKING:

@@ -9,11 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check.inbox import Status
 from claim_check_ops.operations.dlq.inbox_copies import why_no_copy
+from claim_check_ops.operations.events.advice import committed_items, how_to_finish
 from claim_check_ops.operations.events.dead_letters import COMPLETED
-from claim_check_ops.operations.events.loads import committed_items
 from claim_check_ops.operations.events.lookup import tenant_of
 from claim_check_ops.operations.events.originals import address_of, location_with, object_of_message, object_of_row
-from claim_check_ops.operations.events.republishing import how_to_finish
 from claim_check_ops.operations.find.results import LEFT_DLQ, FoundEvent
 from claim_check_ops.shell.suggestions import suggest
 

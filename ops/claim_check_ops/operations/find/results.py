@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from claim_check_ops.operations.events.loads import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
+from claim_check_ops.operations.events.advice import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
 

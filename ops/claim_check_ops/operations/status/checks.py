@@ -21,8 +21,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
-from claim_check_ops.operations.events.republishing import how_to_finish
-from claim_check_ops.operations.events.row_advice import MAY_BE_MOVED, blocks_its_group
+from claim_check_ops.operations.events.advice import MAY_BE_MOVED, blocks_its_group, how_to_finish
 from claim_check_ops.operations.status.causes import extrapolated, inbox_causes, outbox_causes
 from claim_check_ops.operations.status.facts import (
     MAX_ROWS,

@@ -43,7 +43,7 @@ from claim_check_ops.discovery.inventory import (
 )
 from claim_check_ops.operations.dlq.announcement import Running, running
 from claim_check_ops.operations.events import lookup
-from claim_check_ops.operations.events.completed_rows import some_completed_rows
+from claim_check_ops.operations.events.lookup import some_completed_rows
 from claim_check_ops.operations.status import checks
 from claim_check_ops.operations.status.databases import locks, pending_migrations
 from claim_check_ops.operations.status.facts import (

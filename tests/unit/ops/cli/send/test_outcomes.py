@@ -335,3 +335,10 @@ def test_wait_says_that_files_can_expire_if_the_function_cannot_start(command, m
     monkeypatch.setattr(StartCheck, "poll", Mock(side_effect=CannotStart("broken")))
     result = command.run("good.csv", "--wait")
     assert (result.exit_code, "expire" in result.stderr) == (3, True)
+
+
+def test_wait_sends_nothing_if_two_consumers_read_the_queue(command):
+    command.functions.append(consumer_function("second", QUEUE))
+    result = command.run("good.csv", "--wait")
+    assert (result.exit_code, command.world.queued()) == (2, [])
+    assert "more than one consumer" in result.stderr

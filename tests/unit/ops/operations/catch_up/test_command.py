@@ -14,7 +14,7 @@ from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.cli import app
 from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.operations.catch_up import findings
-from claim_check_ops.operations.events.republishing import IF_FILES_ARE_SHARED
+from claim_check_ops.operations.events.advice import IF_FILES_ARE_SHARED
 from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, locations, notification
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import TTL_SECONDS, settings
