@@ -25,7 +25,15 @@ from tests.support import ingest_world
 from tests.support.harness import Fakes, documents
 from tests.support.outages import KINDS, LONGEST, SHORTEST, Outage, poll_until_empty
 from tests.support.pages import EXAMPLES, template_of
-from tests.support.templates import all_errors_of, flags, imported_queue, new_stack, resources, without_function
+from tests.support.templates import (
+    all_errors_of,
+    errors_of,
+    flags,
+    imported_queue,
+    new_stack,
+    resources,
+    without_function,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -181,16 +189,16 @@ def test_a_default_message_queue_supports_the_default_with_a_short_timeout() -> 
 
 
 def test_the_count_that_is_advised_for_a_plain_fifo_queue_supports_the_default() -> None:
-    def create(count: int | None) -> Any:
+    def errors(count: int | None) -> list[tuple[str, str]]:
         stack = new_stack()
         dlq = sqs.Queue(stack, "Dlq", fifo=True)
         redrive = sqs.DeadLetterQueue(queue=dlq, max_receive_count=count) if count else None
         queue = sqs.Queue(stack, "Q", fifo=True, visibility_timeout=Duration.minutes(18), dead_letter_queue=redrive)
-        return pipeline(stack, queue=queue)
+        pipeline(stack, queue=queue)
+        return all_errors_of(stack)
 
-    with pytest.raises(InvalidSettingsError, match=r"max_receive_count=220\)"):
-        create(None)
-    assert create(220).queue.max_receive_count == 220
+    assert "max_receive_count=220)" in str(errors(None))
+    assert errors(220) == []
 
 
 @pytest.mark.parametrize("retry_for, seconds", [(None, None), (Duration.minutes(1), "60")])
@@ -200,8 +208,11 @@ def test_on_the_emulator_only_attempts_count_by_default(retry_for: Duration | No
 
 
 def test_a_retention_that_is_too_short_for_the_default_is_rejected() -> None:
-    with pytest.raises(InvalidSettingsError, match=r"15 min \(the default\).*Duration.seconds\(0\) turns off"):
-        pipeline(new_stack(), retention=Duration.minutes(20))
+    stack = new_stack()
+    pipeline(stack, retention=Duration.minutes(20))
+    (error,) = errors_of(stack, "retry-retention")
+    assert "retry_for = 15 min" in error
+    assert "Duration.seconds(0) turns off" in error
     made = pipeline(new_stack(), retention=Duration.minutes(20), retry_for=Duration.seconds(0))
     assert made.queue.retention_plan().source == 1200
 
@@ -256,15 +267,22 @@ def own_queue(stack: cdk.Stack, count: int) -> sqs.Queue:
     "hours, arguments, expected",
     [
         (6, lambda stack: {"queue": MessageQueue(stack, "Q", function_timeout=Duration.minutes(3))}, "count=182"),
-        (6, lambda stack: {"queue": own_queue(stack, 181)}, "at least 182, and the queue has 181"),
-        (6, lambda _: {"retention": Duration.hours(8)}, "retention of at least 12 h, and the queue has 8 h"),
-        (12, lambda _: {"fifo": FIFO}, "SQS allows 1000"),
+        (6, lambda stack: {"queue": own_queue(stack, 181)}, "maxReceiveCount = 181: must be at least 182"),
+        (6, lambda _: {"retention": Duration.hours(8)}, "= 8 h: must be at least 12 h"),
+        (6, lambda stack: {"queue": imported_queue(stack), "retention": Duration.hours(8)}, "at least 12 h"),
     ],
 )
 def test_a_queue_that_would_end_the_retries_early_is_rejected(hours: int, arguments: Any, expected: str) -> None:
     stack = new_stack()
-    with pytest.raises(InvalidSettingsError, match=f"retry_for = {hours} h: .*{expected}"):
-        pipeline(stack, retry_for=Duration.hours(hours), **arguments(stack))
+    pipeline(stack, retry_for=Duration.hours(hours), **arguments(stack))
+    (error,) = errors_of(stack, "receive-count|retry-retention")
+    assert f"retry_for = {hours} h" in error
+    assert expected in error
+
+
+def test_retries_that_need_more_receives_than_sqs_allows_are_rejected() -> None:
+    with pytest.raises(InvalidSettingsError, match=r"retry_for = 12 h: .*SQS allows 1000"):
+        pipeline(new_stack(), retry_for=Duration.hours(12), fifo=FIFO)
 
 
 def test_the_receive_count_that_the_error_suggests_is_accepted() -> None:

@@ -29,7 +29,15 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.packaging.bundling import package_folder
-from tests.support.templates import DEFAULT_RUNTIME_FINDINGS, acknowledged, findings, make_stack, statements
+from tests.support.templates import (
+    DEFAULT_RUNTIME_FINDINGS,
+    acknowledged,
+    errors_of,
+    findings,
+    imported_queue,
+    make_stack,
+    statements,
+)
 
 HANDLER = "claim_check_examples.documents:handle"
 PACKAGE = package_folder("claim_check_examples")
@@ -423,13 +431,7 @@ def _token() -> int:
         ({"content_types": ["Image/PNG"]}, "content_types", "lowercase"),
         ({"content_types": ["text/csv; charset=utf-8"]}, "content_types", "without parameters"),
         ({"content_types": []}, "content_types", "must be a collection of"),
-        ({"max_attempts": 0}, "max_attempts", "must be from 1 to 28"),
-        ({"max_attempts": 29}, "max_attempts", "must be from 1 to 28"),
-        (
-            {"max_attempts": 58, "retry_for": cdk.Duration.seconds(0), "fifo": FifoOptions(on_poison="dead-letter")},
-            "max_attempts",
-            "must be from 1 to 57",
-        ),
+        ({"max_attempts": 0}, "max_attempts", "must be 1 or more"),
         ({"concurrent_records": 0}, "concurrent_records", "must be from 1 to 10"),
         ({"concurrent_records": 11}, "concurrent_records", "must be from 1 to 10"),
         ({"expansion_factor": 0.5}, "expansion_factor", "must be 1 or more"),
@@ -472,11 +474,28 @@ def test_invalid_settings_are_rejected(settings: dict[str, Any], argument: str, 
     assert "ClaimCheckPipeline 'Stack/Orders'" in str(raised.value)
 
 
-def test_a_queue_with_too_short_a_visibility_timeout_is_rejected() -> None:
+@pytest.mark.parametrize("most, fifo", [(28, None), (57, FifoOptions(on_poison="dead-letter"))])
+def test_more_attempts_than_the_receive_count_covers_fail_synthesis(most: int, fifo: FifoOptions | None) -> None:
+    def errors(attempts: int) -> list[str]:
+        stack = make_stack()
+        ClaimCheckPipeline(
+            stack, "Orders", alarms=False, max_attempts=attempts, retry_for=cdk.Duration.seconds(0), fifo=fifo
+        )
+        return errors_of(stack, "receive-count")
+
+    assert errors(most) == []
+    assert "lower max_attempts" in errors(most + 1)[0]
+
+
+@pytest.mark.parametrize("is_imported", [False, True])
+def test_a_queue_with_too_short_a_visibility_timeout_is_rejected(*, is_imported: bool) -> None:
     stack = make_stack()
-    queue = MessageQueue(stack, "Queue", function_timeout=cdk.Duration.minutes(1))
-    with pytest.raises(InvalidSettingsError, match=r"queue = visibility timeout 360 s: must be at least .* = 1080 s"):
-        ClaimCheckPipeline(stack, "Orders", handler=HANDLER, handler_package=PACKAGE, queue=queue)
+    given = imported_queue(stack) if is_imported else None
+    queue = MessageQueue(stack, "Queue", queue=given, function_timeout=cdk.Duration.minutes(1))
+    ClaimCheckPipeline(stack, "Orders", handler=HANDLER, handler_package=PACKAGE, queue=queue)
+    (error,) = errors_of(stack, "visibility-too-short")
+    assert "VisibilityTimeout = 360 s" in error
+    assert "= 1080 s" in error
 
 
 def test_queue_and_bucket_options_are_rejected_when_an_existing_queue_and_bucket_are_passed() -> None:

@@ -14,14 +14,13 @@ from claim_check_cdk import (
     ClaimCheckPipeline,
     FifoOptions,
     InboxTable,
-    InvalidSettingsError,
     MessageQueue,
     Outbox,
     ProducerFunction,
     UploadApi,
 )
 from claim_check_cdk.packaging.bundling import package_folder
-from tests.support.templates import acknowledged, findings, make_stack, new_stack, resources
+from tests.support.templates import acknowledged, errors_of, findings, make_stack, new_stack, resources
 
 pytestmark = pytest.mark.slow
 
@@ -132,9 +131,9 @@ def test_max_attempts_too_high_for_a_supplied_fifo_queue_is_rejected() -> None:
     queue = MessageQueue(
         stack, "Queue", function_timeout=cdk.Duration.minutes(3), fifo=FifoOptions(on_poison="dead-letter")
     )
-    with pytest.raises(InvalidSettingsError, match=r"max_attempts = 23: must be from 1 to 22.*nine earlier messages"):
-        ClaimCheckPipeline(stack, "Orders", handler=HANDLER, handler_package=PACKAGE, queue=queue, max_attempts=23)
-    ClaimCheckPipeline(stack, "Accepted", handler=HANDLER, handler_package=PACKAGE, queue=queue, max_attempts=10)
+    ClaimCheckPipeline(stack, "Orders", queue=queue, max_attempts=23, retry_for=cdk.Duration.seconds(0))
+    (error,) = errors_of(stack, "receive-count")
+    assert "max_attempts = 23, because it also counts attempts on up to nine earlier messages" in error
 
 
 def test_mappings_read_one_message_with_no_window_and_report_item_failures(sample: Sample) -> None:
