@@ -265,11 +265,7 @@ def _print_unsent(cause: str, files: Sequence[File], sent: Sequence[Sent]) -> No
 
 
 def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) -> bool:
-    """Wait up to ``seconds`` for the consumer to finish with the published files.
-
-    Each file's outcome, such as completed or dead-lettered, is recorded in ``sent``, and is printed unless ``as_json``
-    is set. Returns whether the wait was interrupted.
-    """
+    """Record each published file's outcome in ``sent``, print it, and return whether the wait was interrupted."""
     published = {index: attempt.result for index, attempt in enumerate(sent) if isinstance(attempt.result, Published)}
     states = outcomes(awaited, published.values(), seconds=seconds, on_failed_attempt=terminal.warn)
     try:

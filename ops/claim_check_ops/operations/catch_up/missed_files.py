@@ -130,12 +130,7 @@ class _VersionsOfKey:
         self._has_committed: dict[str, bool] = {}
 
     def add(self, file: File) -> tuple[bool, bool]:
-        """Record an object version, and return ``(is_newest, is_newest_loaded)``.
-
-        Both flags compare versions of the same S3 object that have the same event ID. ``is_newest`` is true for the
-        newest version. ``is_newest_loaded`` is true for the newest version that the consumer has loaded, fully or
-        partly.
-        """
+        """Record a version, and return whether it's its event's newest, and the newest that was (partly) loaded."""
         if file.claim.key != self._key:
             self._key = file.claim.key
             self._has_committed.clear()
@@ -230,14 +225,7 @@ class CatchUp:
         yield from self._pages()
 
     def repair(self, inbox: Inbox) -> Iterator[int]:
-        """Compare the files with the inbox again, and enqueue the missed files. Call this method after `pages`.
-
-        This method also removes the expiry from the inbox rows of files that were loaded before ``once_per`` was set.
-        If those rows expired, the files could be loaded twice.
-
-        Yields:
-            The number of files enqueued from each page of the S3 listing.
-        """
+        """After `pages`, compare again, call `enqueue` and `keep_forever`, and yield each page's missed count."""
         for files in self._pages():
             missed = [file for file in files if file.state == "missed"]
             self.enqueue(missed)
@@ -337,10 +325,7 @@ class CatchUp:
                     raise Unavailable(f"the queue rejected a file's event: {result.error_code}")
 
     def remembered_since(self) -> float:
-        """Return the start of the inbox's retention window, plus a margin for clock skew, in epoch seconds.
-
-        Under the current retention, an inbox row that was written after this time hasn't expired yet.
-        """
+        """Return the time after which no row has expired under the current retention, allowing for clock skew."""
         return self.runtime.now() - self.settings.inbox_ttl_seconds + _MARGIN_SECONDS
 
     def _check_loading_since(self, locations: Sequence[DropLocation]) -> None:
@@ -387,10 +372,7 @@ class CatchUp:
         return locations
 
     def _listed(self, location: DropLocation, *, prefix: str, after: float | None = None) -> Iterator[list[File]]:
-        """List the object versions under a prefix, and yield a list of `File` objects for each page.
-
-        Each `File` includes its inbox row, if there is one. ``File.state`` isn't computed here, and keeps its default.
-        """
+        """Yield each page of versions under a prefix, with their inbox rows, but without their ``state``."""
         replacements = _Replacements()
         pages = self.s3.get_paginator("list_object_versions").paginate(
             Bucket=location.bucket, Prefix=prefix, OptionalObjectAttributes=["RestoreStatus"]
@@ -467,11 +449,7 @@ class CatchUp:
         return max(file.written_at, self.loading_since or 0)
 
     def _may_have_lost_row(self, file: File) -> bool:
-        """Return whether a file's inbox row may have expired under an earlier, shorter retention.
-
-        The operator can skip this check to force a file to be enqueued, by passing its full S3 key as ``--prefix``. The
-        result is then False.
-        """
+        """Return whether a row may have expired under a shorter retention. Its whole key as ``prefix`` overrides it."""
         now = self.runtime.now()
         earliest_load = self._earliest_load(file)
         if (
@@ -529,11 +507,7 @@ def _row_under_other_option(file: File, candidates: Sequence[InboxRow]) -> Inbox
 
 
 def _with_other_options(file: File) -> list[Envelope]:
-    """Return the events that an uploaded file would have produced under other ``once_per`` settings.
-
-    ``once_per`` is an option of the watched S3 prefix (``file.location``), and may have changed since the file was
-    loaded. Only the `DEDUPLICATING_MODES` are tried.
-    """
+    """Return the events that a file would have produced under an earlier value of ``once_per``."""
     options = [option for option in DEDUPLICATING_MODES if option != file.location.once_per]
     locations = [file.location._replace(once_per=option) for option in options]
     return [event_of(file.claim, [location], dropped_at=None, published_at=None) for location in locations]

@@ -123,11 +123,7 @@ class ConsumerTest:
                 self._inbox.delete(key)
 
     def _remove_dead_letters(self, sent: set[str]) -> set[str]:
-        """Delete test messages from the dead-letter queue, and return the IDs of those that couldn't be deleted.
-
-        ``sent`` holds the SQS message IDs that the test messages had in the consumer's queue, before they were
-        dead-lettered.
-        """
+        """Delete the dead letters whose original SQS message IDs are in ``sent``, and return the IDs that remain."""
         deadline = time.monotonic() + _OTHERS_SECONDS
         while sent and time.monotonic() < deadline:
             with DeadLetterQueue.of(self.settings).reader(set()) as reader:
