@@ -23,7 +23,7 @@ from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor, Fifo
 from claim_check_cdk.consumers import queue_consumer, retry_for
 from claim_check_cdk.consumers.fargate_worker import MAX_GRACE_SECONDS
 from claim_check_cdk.extensions import webhook_delivery
-from claim_check_cdk.routes import subscription_checks
+from claim_check_cdk.routes import subscription_filters
 from claim_check_cdk.routes.key_filters import _MAX_COMPLEXITY
 from claim_check_cdk.routes.notifications import EVENTS
 from claim_check_cdk.stores import postgres_store
@@ -95,7 +95,7 @@ CONSTANTS = {
     "Title rows above the header": (header._MAX_TITLE_ROWS,),
     "Duration of a load in Lambda": (retry_for._LOAD_SECONDS / 3600,),
     "Copy of a blocking or skipped message": (COPY_BYTES / KIB,),
-    "SNS subscription filter": (subscription_checks._MAX_ATTRIBUTES, subscription_checks._MAX_COMBINATIONS),
+    "SNS subscription filter": (subscription_filters._MAX_ATTRIBUTES, subscription_filters._MAX_COMBINATIONS),
     "Filters with both a prefix and a suffix in one EventBridge rule": (_MAX_COMPLEXITY, _MAX_COMPLEXITY // 2),
     "Filters with both a prefix and a suffix in an account and Region": (
         limits.EVENTBRIDGE_MAX_WILDCARD_RULES,
