@@ -26,7 +26,7 @@ from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import get_queue
-from claim_check_ops.shell.terminal import format_duration
+from claim_check_ops.shell.text import format_duration
 from demo.counting_proxy import CountingProxy, Read, peak
 from demo.deployment import Deployment, variables_of
 from demo.drill_mix import EXPECTED, TENANT, Filler, Kind, Mix, Put

@@ -12,7 +12,8 @@ from http import HTTPStatus
 from typing import Any, Final, Generic, TypeVar, cast
 
 import typer
-from flask import Response, current_app, render_template, request, url_for
+from flask import current_app, render_template, request, url_for
+from werkzeug import Response
 from werkzeug.exceptions import MethodNotAllowed, NotFound
 
 from claim_check.errors import InvalidSetting
