@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime, timedelta
@@ -28,10 +28,13 @@ from claim_check_ops.operations.dlq.export import Export, check_new, export_mess
 from claim_check_ops.operations.dlq.listing import (
     DEFAULT_SAMPLE,
     REDRIVE_NEEDS_A_CHANGE,
+    ConsumerListing,
     Listing,
     file_is_at_fault,
     group_facts,
+    list_consumer,
     list_messages,
+    several_consumers,
     show_message,
     suggests_replace,
 )
@@ -169,21 +172,29 @@ class Terminal(Observer):
 
 
 @contextmanager
-def _opened(target: Target, queue: _QueueOptions, *, required: bool = True) -> Iterator[DeadLetterQueue]:
-    """Open the dead-letter queue that the options name, and turn errors in the block into exit codes."""
+def _exit_codes() -> Iterator[None]:
+    """Turn errors and signals in a block that reads dead letters into exit codes."""
     with terminal.exit_codes(), exit_on_sigterm():
-        dlq = find_dlq(
-            target, queue.dlq_url, queue.archive_bucket, archive=queue.archive, required=required, warn=terminal.warn
-        )
-        name_account(dlq.url)
         try:
-            yield replace(dlq, source_queue=queue.source_queue, observer=Terminal())
+            yield
         except NoSuchMessage as error:
             terminal.warn(str(error))
             raise typer.Exit(terminal.FAILED) from None
         except KeyboardInterrupt:
             terminal.warn("Interrupted. The messages that this command was holding are visible again.")
             raise typer.Exit(terminal.INTERRUPTED) from None
+
+
+@contextmanager
+def _opened(target: Target, queue: _QueueOptions, *, required: bool = True) -> Iterator[DeadLetterQueue]:
+    """Open the dead-letter queue that the options name, for a block with `_exit_codes`."""
+    with terminal.exit_codes(), exit_on_sigterm():
+        dlq = find_dlq(
+            target, queue.dlq_url, queue.archive_bucket, archive=queue.archive, required=required, warn=terminal.warn
+        )
+        name_account(dlq.url)
+    with _exit_codes():
+        yield replace(dlq, source_queue=queue.source_queue, observer=Terminal())
 
 
 def _exit_if_incomplete(sample: Sample, *, failed: bool = False) -> None:
@@ -219,6 +230,10 @@ def list_(
     Listing changes nothing. Messages are received and made visible again right away, even after Ctrl-C. From a FIFO
     queue, SQS returns at most ten messages per message group ID.
 
+    If you have several consumers and name none, each one's messages are listed, up to --limit. The JSON then has
+    `consumers`, a list in which each entry also has the consumer's `name`, and an `error` if it couldn't be read. To
+    list an ingest's messages, pass --ingest.
+
     The filters are the same as for `redrive`, and apply only to the messages that were read (see --all).
 
     For each error, the output says whether its messages can be redriven. That answer is based on only the first ten
@@ -250,21 +265,56 @@ def list_(
     Exits with 0 on success, 1 if an AWS request fails or the list ends at SQS's limit of about 120,000 messages in
     flight, and 2 on a usage error.
     """
+    read = partial(
+        list_messages,
+        selection=selection,
+        limit=None if everything else limit,
+        each=messages or as_json,
+        check_payloads=messages,
+        reveal=reveal,
+    )
+    describe = partial(_listing_parts, is_filtered=selection != Selection(), reveal=reveal)
+    with terminal.exit_codes():
+        names_queue = not target.is_empty or queue != _QueueOptions(archive=queue.archive)
+        consumers = [] if names_queue else several_consumers()
+    if consumers:
+        with _exit_codes():
+            listings = [list_consumer(one, read, Terminal(), archive=queue.archive) for one in consumers]
+        _show_consumers(listings, describe, selection, as_json=as_json)
+        return
     with _opened(target, queue) as dlq:
-        found = list_messages(
-            dlq,
-            selection,
-            None if everything else limit,
-            command=partial(suggest, "dlq"),
-            each=messages or as_json,
-            check_payloads=messages,
-            reveal=reveal,
-        )
-        parts = _listing_parts(found, is_filtered=selection != Selection(), reveal=reveal)
-        terminal.show(found.document(), *parts, as_json=as_json)
-        unmatched_ids(dlq, selection, found.seen_ids, is_partial=found.sample.is_partial)
+        found = read(dlq)
+        terminal.show(found.document(), *describe(found), as_json=as_json)
+        unmatched_ids(dlq.observer, selection, found.seen_ids, is_partial=found.sample.is_partial)
         _warn_of_unseen(found.sample, as_json=as_json)
         _exit_if_incomplete(found.sample, failed=found.sample.at_limit)
+
+
+def _show_consumers(
+    listings: Sequence[ConsumerListing],
+    describe: Callable[[Listing], Iterable[Table | str]],
+    selection: Selection,
+    *,
+    as_json: bool,
+) -> None:
+    parts: list[Table | str] = []
+    for one in listings:
+        if one.error:
+            parts += [f"Consumer {one.name} could not be read. {one.error}", ""]
+        elif one.listing is None:
+            parts += [f"Consumer {one.name} has no dead-letter queue: a message that fails blocks its group.", ""]
+        else:
+            parts += [f"Consumer {one.name}:", *describe(one.listing), ""]
+    terminal.show({"consumers": [one.document() for one in listings]}, *parts[:-1], as_json=as_json)
+    found = [one.listing for one in listings if one.listing is not None]
+    has_error = any(one.error for one in listings)
+    seen_ids = {identity for one in found for identity in one.seen_ids}
+    unmatched_ids(Terminal(), selection, seen_ids, is_partial=has_error or any(one.sample.is_partial for one in found))
+    for one in listings:
+        if as_json and one.listing and one.listing.sample.complete and one.listing.sample.unseen:
+            terminal.warn(f"{one.name}: {views.summary(one.listing.sample)}")
+    if has_error or any(one.sample.at_limit or one.sample.hidden for one in found):
+        raise typer.Exit(terminal.FAILED)
 
 
 def _listing_parts(found: Listing, *, is_filtered: bool, reveal: bool) -> Iterator[Table | str]:

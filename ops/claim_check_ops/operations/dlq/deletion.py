@@ -100,7 +100,7 @@ def delete(dlq: DeadLetterQueue, selection: Selection, note: str, *, dry_run: bo
             dlq.observer.warn("Nothing was deleted.")
         raise
     selected = checked_selection(dlq, sample, exact, now) if dry_run else selected_messages(sample, exact, now)
-    unmatched = unmatched_ids(dlq, selection, ids_of(selected), is_partial=sample.is_partial)
+    unmatched = unmatched_ids(dlq.observer, selection, ids_of(selected), is_partial=sample.is_partial)
     warnings = list(_event_warnings(dlq, selected, deleted=not (dry_run or deletion.refused)))
     return Deleted(deletion, sample, selected, len(expired), unmatched, warnings)
 

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import math
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 from typing import Final, NamedTuple
 
-from claim_check.errors import ErrorCode
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.errors import ClaimCheckError, ErrorCode
 from claim_check.spec.limits import DAY_SECONDS
+from claim_check_ops.discovery.catalog import UNNAMED, discover
+from claim_check_ops.discovery.components import Consumer
+from claim_check_ops.discovery.inventory import NoDeployment
 from claim_check_ops.operations.dlq.planner import (
     ALREADY_COMPLETED,
     REPLACED,
@@ -20,7 +26,7 @@ from claim_check_ops.operations.dlq.planner import (
     RedrivePlanner,
     why_obsolete,
 )
-from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Observer, Sample, find_dlq
 from claim_check_ops.operations.dlq.replacement import may_need_another_file
 from claim_check_ops.operations.dlq.selecting import check_other_tenants, messages_with_id
 from claim_check_ops.operations.dlq.uploads import LOAD_GIVEN_UP, NEWER_UPLOAD, SUPERSEDED, is_by_name
@@ -28,7 +34,10 @@ from claim_check_ops.operations.dlq.views import NAMES_SHOWN, Document, days_lef
 from claim_check_ops.operations.events.advice import LOADED_TWICE, UPLOAD_AGAIN, committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.shell.aws import explained
 from claim_check_ops.shell.error_texts import common_text
+from claim_check_ops.shell.running_command import running, running_command
+from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted, format_duration, iso
 
 DEFAULT_SAMPLE: Final = 1000
@@ -73,12 +82,11 @@ def list_messages(
     selection: Selection,
     limit: int | None,
     *,
-    command: Callable[..., str],
     each: bool,
     check_payloads: bool,
     reveal: bool,
 ) -> Listing:
-    """Read up to ``limit`` messages, and group the selected ones. ``command`` builds a suggested ``dlq`` command.
+    """Read up to ``limit`` messages, and group the selected ones.
 
     With ``each``, it also describes every message, and with ``check_payloads``, it asks S3 about their payloads.
     """
@@ -103,7 +111,44 @@ def list_messages(
 
     sample = dlq.sample(limit, keep=count, bodies=False)
     rows = _with_checked_payloads(rows, claims, dlq, groups.planner)
-    return Listing(sample, list(groups.documents(command, _filters(selection))), rows, groups.has_files, seen_ids)
+    documents = list(groups.documents(partial(suggest, "dlq"), _filters(selection)))
+    return Listing(sample, documents, rows, groups.has_files, seen_ids)
+
+
+class ConsumerListing(NamedTuple):
+    """One of several consumers' dead letters. It has no listing after an error, or without a dead-letter queue."""
+
+    name: str
+    listing: Listing | None = None
+    error: str | None = None
+
+    def document(self) -> Document:
+        return {"name": self.name, "error": self.error, **(self.listing.document() if self.listing else {})}
+
+
+def several_consumers() -> list[Consumer]:
+    """Return all consumers in the order of their names, if there is more than one."""
+    try:
+        consumers = discover().matching(Consumer)
+    except NoDeployment:  # there may be an ingest
+        return []
+    return sorted(consumers, key=lambda consumer: consumer.name) if len(consumers) > 1 else []
+
+
+def list_consumer(
+    consumer: Consumer, read: Callable[[DeadLetterQueue], Listing], observer: Observer, *, archive: bool
+) -> ConsumerListing:
+    """List a consumer's dead letters, or return why that failed. Every suggested command selects this consumer."""
+    flag, name = shlex.split(consumer.selector)
+    command = running_command()
+    try:
+        with running(replace(command, options={**command.options, flag: name})):
+            if consumer.settings.dlq_url is None:
+                return ConsumerListing(consumer.name)
+            dlq = find_dlq(UNNAMED, owner=consumer, archive=archive)
+            return ConsumerListing(consumer.name, read(replace(dlq, observer=observer)))
+    except (ClaimCheckError, ClientError, BotoCoreError) as error:
+        return ConsumerListing(consumer.name, error=f"{type(error).__name__}: {explained(error)}")
 
 
 def show_message(dlq: DeadLetterQueue, identity: str, *, reveal: bool) -> tuple[Sample, list[Document]]:

@@ -30,7 +30,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings
 from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
 from claim_check_ops.discovery.catalog import Target, discover
-from claim_check_ops.discovery.components import Ingest
+from claim_check_ops.discovery.components import Consumer, Ingest
 from claim_check_ops.operations.dlq.ingests import NoRows, NotificationInspector, queue_settings
 from claim_check_ops.operations.dlq.role import ConsumerRole
 from claim_check_ops.operations.events.advice import ONLY_HERE
@@ -433,13 +433,14 @@ def find_dlq(
     url: str | None = None,
     archive_bucket: str | None = None,
     *,
+    owner: Consumer | Ingest | None = None,
     archive: bool = True,
     required: bool = True,
     warn: Callable[[str], object] = lambda _: None,
 ) -> DeadLetterQueue:
-    """Find the dead-letter queue that the options select. Unless it's ``required``, it may be `is_missing`."""
+    """Find the dead-letter queue of the target, or of ``owner``. Unless it's ``required``, it may be `is_missing`."""
     catalog = discover()
-    owner = catalog.consumer_or_ingest(target)
+    owner = owner or catalog.consumer_or_ingest(target)
     url = url or owner.settings.dlq_url
     if isinstance(owner, Ingest):
         if not url:

@@ -149,7 +149,7 @@ class Plan:
             steps=steps,
             out_of_order=ahead,
             fifo_warnings=list(filter(None, [order_warning(ahead), overwrite_warning(self.dlq, steps)])),
-            unmatched_ids=unmatched_ids(self.dlq, selection, self._seen_ids, is_partial=sample.is_partial),
+            unmatched_ids=unmatched_ids(self.dlq.observer, selection, self._seen_ids, is_partial=sample.is_partial),
             has_claims=any(message.claim for message in selected),
         )
 
@@ -177,7 +177,9 @@ class Plan:
         if options.must_match and report.not_selected and report.did_nothing:
             raise no_match(selection, report.not_selected, unseen=report.unseen, at_limit=report.at_limit)
         if report.stopped is None and len(report.moved) != options.max_messages:
-            report.unmatched_ids = unmatched_ids(self.dlq, selection, self._seen_ids, is_partial=report.at_limit)
+            report.unmatched_ids = unmatched_ids(
+                self.dlq.observer, selection, self._seen_ids, is_partial=report.at_limit
+            )
         return report
 
     def _read_enough(self) -> tuple[Sample, list[Planned]]:

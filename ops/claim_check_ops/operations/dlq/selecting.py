@@ -16,7 +16,7 @@ from botocore.exceptions import ClientError
 from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check.inbox import InboxRow, Status
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
-from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Sample
+from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Observer, Sample
 from claim_check_ops.operations.dlq.uploads import dropped_original
 from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.events.advice import next_step
@@ -89,7 +89,7 @@ def _advice_if_unfinished(dlq: DeadLetterQueue, identity: str, tenant: str | Non
 
 
 def unmatched_ids(
-    dlq: DeadLetterQueue, selection: Selection, seen_ids: Collection[str], *, is_partial: bool
+    observer: Observer, selection: Selection, seen_ids: Collection[str], *, is_partial: bool
 ) -> list[str]:
     """Warn of the values of --id that selected nothing, and return them. After a partial read, they may be right."""
     unmatched = selection.ids_not_among(seen_ids)
@@ -97,7 +97,7 @@ def unmatched_ids(
     if is_partial:
         problem = "is not among the messages that were read."
     for identity in unmatched:
-        dlq.observer.warn(f"--id {identity}: {problem}")
+        observer.warn(f"--id {identity}: {problem}")
     return unmatched
 
 
