@@ -16,11 +16,7 @@ from claim_check.errors import InvalidEnvelope, PermanentError
 from claim_check.foreign.extended_client import is_marked, unwrapped
 from claim_check.ingest.events import ObjectEvent, OtherEvent
 from claim_check.ingest.notifications import TEST_EVENT, parse
-from claim_check.messages.dropped_files import (
-    claim_of,
-    event_of,
-    location_of,  # noqa: F401 - its importers are moving
-)
+from claim_check.messages.dropped_files import claim_of, event_of
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document, is_pinned_reference
 from claim_check.messages.payload_kinds import PinnedClaim

@@ -62,7 +62,7 @@ docs/internals/protocol.md#failure-windows.
 """
 
 from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge, may_take, taken
-from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, message_of
+from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES
 from claim_check.inbox.rows import (
     ERASED,
     PAUSED,
@@ -71,9 +71,6 @@ from claim_check.inbox.rows import (
     InboxRow,
     Position,
     Status,
-    can_be_rerun,
-    is_paused,
-    last_reason,
 )
 from claim_check.inbox.store import (
     Guard,
@@ -110,11 +107,7 @@ __all__ = [
     "Taken",
     "Verdict",
     "WriteRefused",
-    "can_be_rerun",
-    "is_paused",
     "judge",
-    "last_reason",
     "may_take",
-    "message_of",
     "taken",
 ]

@@ -226,18 +226,3 @@ def _attribute(attribute: MessageAttribute) -> tuple[str, str, bool]:
 
 def _base64(content: bytes) -> str:
     return binascii.b2a_base64(content, newline=False).decode()
-
-
-def message_of(row: Any) -> Any:
-    """See `KeptMessage.rebuilt_body`."""
-    return row.kept_message.rebuilt_body
-
-
-def has_message(row: Any) -> Any:
-    """See `KeptMessage.is_readable`."""
-    return row.kept_message.is_readable
-
-
-def why_not_kept(row: Any) -> Any:
-    """See `KeptMessage.why_unreadable`."""
-    return row.kept_message.why_unreadable

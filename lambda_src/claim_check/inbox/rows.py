@@ -20,7 +20,7 @@ from claim_check.messages.dropped_files import FILE_ID_PREFIX
 from claim_check.messages.payload_kinds import Inline
 from claim_check.spec import tables
 from claim_check.spec.limits import KIB
-from claim_check.spec.tables import INBOX_STATES, InboxState, unknown_state
+from claim_check.spec.tables import InboxState, unknown_state
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
@@ -467,117 +467,6 @@ class InboxRow:
         return replace(self, state="FAILED")
 
 
-def unknown_state_of(row: InboxRow) -> UnsupportedVersion | None:
-    """Return the error to report if this version doesn't know the row's state or format."""
-    return None if row.state in INBOX_STATES else unknown_state("inbox", row.state)
-
-
-def can_be_rerun(row: InboxRow) -> bool:
-    """Whether a row is completed, or was reopened for a rerun whose message hasn't arrived yet."""
-    return row.state == "COMPLETED" or (row.state == "FAILED" and row.last_code == RERUN)
-
-
-def is_dead_letter(row: InboxRow) -> bool:
-    """Whether the consumer has given up on an event, and no operator has deleted or replaced its message since."""
-    is_handled = is_deleted(row) or awaits_replacement(row)
-    return row.state in {"DEAD_LETTERING", "DEAD_LETTERED"} and not is_handled and not is_rejection(row)
-
-
-def is_deleted(row: InboxRow) -> bool:
-    """Whether an operator has deleted the dead-lettered message of a row."""
-    return row.state == "DEAD_LETTERED" and row.last_code == DELETED
-
-
-def was_skipped(row: InboxRow) -> bool:
-    """Whether an operator skipped a row's event, so that the handler never completed it.
-
-    The row must be completed, or reopened for a rerun. See `can_be_rerun`.
-    """
-    return row.last_code == SKIPPED or (row.last_code == RERUN and row.last_message == REOPENED_AFTER_SKIP)
-
-
-def is_erased(row: InboxRow) -> bool:
-    """Whether an operator has erased a row's data.
-
-    Checking ``last_code`` isn't enough, because a handler's error code could also equal `ERASED`. So the row must also
-    be ``COMPLETED``.
-    """
-    return row.state == "COMPLETED" and row.last_code == ERASED
-
-
-def is_rejection(row: InboxRow) -> bool:
-    """Whether a row is keyed by the SQS message ID of a rejected message, rather than by an event."""
-    return row.key in tables.dead_letter_keys(row.sqs_message_id)
-
-
-def is_withdrawn(row: InboxRow) -> bool:
-    """Whether a row is for a message that the consumer rejected at first, but has since decided to try again."""
-    return row.state == "COMPLETED" and row.last_code == WITHDRAWN
-
-
-def event_key(row: InboxRow) -> str:
-    """Return the inbox key of the event that a row is about.
-
-    This is normally the row's own key. For the row of a rejected message, the event's key is derived from
-    ``fingerprint``.
-    """
-    if is_rejection(row) and row.tenant_id and row.fingerprint:
-        return tables.inbox_key_of_hash(consumer=row.consumer, tenant_id=row.tenant_id, id_hash=row.fingerprint)
-    return row.key
-
-
-def is_paused(row: InboxRow) -> bool:
-    """Whether a load is waiting for the next delivery of its message. The state is ``FAILED``, but nothing failed."""
-    return row.state == "FAILED" and row.last_code == PAUSED
-
-
-def is_waiting(row: InboxRow) -> bool:
-    """Whether the handler has asked to wait. As with a paused load, the state is ``FAILED``, but nothing failed."""
-    return row.state == "FAILED" and row.last_code == WAITING
-
-
-def awaits_replacement(row: InboxRow) -> bool:
-    """Whether an event's payload was replaced, but the message with the new payload hasn't arrived.
-
-    ``dlq replace`` updates the inbox row first, and sends the new message afterward. If the send failed, the row stays
-    in this state even though no message is on its way.
-    """
-    return row.state == "DEAD_LETTERED" and row.owner.startswith(REPLACING)
-
-
-def is_replaced_record(row: InboxRow) -> bool:
-    """Whether a row is a bookkeeping marker instead of an event's own row.
-
-    There are two kinds of marker:
-
-    - One kind records that an event's payload was replaced (see `replaced_key`).
-    - The other kind redirects a new event ID to the original ID, for a file that was uploaded before (see `linked_id`).
-    """
-    return row.state == "COMPLETED" and row.owner == REPLACING
-
-
-def linked_id(row: InboxRow) -> str | None:
-    """Return the event ID that a row links to, or None if the row isn't a link.
-
-    A link redirects one event ID to another. Links are needed because turning on the ``once_per`` option changes the
-    event IDs of uploaded files. For a file that was received earlier, a link leads from the new ID to the original ID.
-    """
-    return row.message_id if is_replaced_record(row) else None
-
-
-def is_of_file(row: InboxRow) -> bool:
-    """Whether a row's event came from a file upload to a watched S3 prefix."""
-    return re.fullmatch(f"{FILE_ID_PREFIX}[0-9a-f]{{32}}", row.message_id or "") is not None
-
-
-def is_abandoned_load(row: InboxRow) -> bool:
-    """Whether an operator has deleted the message of a partly committed load.
-
-    If so, the operator may also have undone the writes that the load committed.
-    """
-    return is_deleted(row) and row.position.loops > 0
-
-
 def replaced_key(row_key: str, fingerprint: str) -> str:
     """Return the key of the marker row that records the replacement of the payload with this ``fingerprint``.
 
@@ -587,24 +476,6 @@ def replaced_key(row_key: str, fingerprint: str) -> str:
     consumer, tenant_id, _ = row_key.split("#")
     content = fingerprint.partition(":")[0]
     return tables.inbox_key(consumer=consumer, tenant_id=tenant_id, idempotency_key=f"{row_key}\0{content}")
-
-
-def last_reason(row: InboxRow) -> tuple[str, str]:
-    """Return the error code and text to dead-letter a row with."""
-    if row.state == "IN_PROGRESS" or row.last_code is None:
-        return ErrorCode.HANDLER_CRASHED, "an attempt never finished: the process died or ran out of time"
-    return row.last_code, row.last_message or ""
-
-
-def is_overdue(row: InboxRow, now: float) -> bool:
-    """Whether a lease expired before its work was done."""
-    return row.state in {"IN_PROGRESS", "DEAD_LETTERING"} and row.lease_until <= now
-
-
-def is_stuck(row: InboxRow, now: float, *, after_seconds: float) -> bool:
-    """Whether an unfinished row's lease expired, or its last attempt failed, more than ``after_seconds`` ago."""
-    idle_since = row.updated_at if row.state == "FAILED" else row.lease_until
-    return row.state in UNFINISHED and now - idle_since > after_seconds
 
 
 def storable_text(text: object) -> str:

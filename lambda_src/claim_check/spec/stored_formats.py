@@ -22,7 +22,7 @@ These formats only lack something, so the current decoder reads them without a c
 
     Written by    Format                                               Read by
     0.1           Completed inbox rows without their message           inbox.kept_messages
-    Up to 0.3     Kept messages without their attributes               handler.attributes
+    Up to 0.3     Kept messages without their attributes               inbox.message_attributes
     Up to 0.6     Inbox rows of dead letters without a copy            inbox.kept_messages
     Up to 0.6     Webhook endpoints without tenantInId                 webhooks.endpoints
     0.2           PostgreSQL schema 1, which lacks two indexes         sql.migrations

@@ -13,8 +13,8 @@ from tests.support.inbox_rows import NOW, row_of
 
 NO_CODE = {"last_code": "Other"}
 REJECTION_KEY = tables.dead_letter_key("sqs-1")
-is_overdue = partial(rows.is_overdue, now=NOW)
-is_stuck = partial(rows.is_stuck, now=NOW, after_seconds=100)
+is_overdue = partial(rows.InboxRow.is_overdue, now=NOW)
+is_stuck = partial(rows.InboxRow.is_stuck, now=NOW, after_seconds=100)
 
 QUESTIONS = [
     (attrgetter("can_be_rerun"), row_of("COMPLETED"), [{"state": "FAILED"}]),

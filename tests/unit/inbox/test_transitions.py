@@ -22,7 +22,6 @@ from claim_check.inbox.rows import (
     REPLACING,
     RERUN,
     SKIPPED,
-    linked_id,
     replaced_key,
 )
 from claim_check.messages.delivery import Delivery
@@ -252,7 +251,7 @@ def test_writing_an_alias_row_to_the_inbox_is_idempotent_and_never_overwrites_an
     inbox, earlier, taken = world.inbox(), row_of("COMPLETED"), store(world, row_of("FAILED"))
     for _ in range(2):
         inbox.link("name", earlier, message_id="first")
-    assert (linked_id(world.table.rows["name"]), world.table.rows["name"].ttl) == ("first", NEVER)
+    assert (world.table.rows["name"].linked_id, world.table.rows["name"].ttl) == ("first", NEVER)
     for key, replacing in [
         ("name", None),
         (taken.key, None),
@@ -262,7 +261,7 @@ def test_writing_an_alias_row_to_the_inbox_is_idempotent_and_never_overwrites_an
         with pytest.raises(LostLease):
             inbox.link(key, earlier, message_id="second", replacing=replacing)
     inbox.link(taken.key, earlier, message_id="second", replacing=taken)
-    assert linked_id(world.table.rows[taken.key]) == "second"
+    assert world.table.rows[taken.key].linked_id == "second"
 
 
 def test_erasing_an_inbox_row_succeeds_even_if_another_worker_has_changed_the_row(world):
