@@ -25,7 +25,7 @@ from claim_check_cdk import (
 from claim_check_cdk.base.durations import DAY, HOUR
 from claim_check_cdk.functions import claim_check_function
 from claim_check_cdk.functions.claim_check_function import SETTINGS_OF_ENTRY_POINTS
-from tests.support.templates import PROJECT, flags, imported_queue, make_stack, resources
+from tests.support.templates import PROJECT, errors_of, flags, imported_queue, make_stack, resources
 
 pytestmark = pytest.mark.slow
 
@@ -155,8 +155,10 @@ def test_a_receive_count_above_the_sqs_limit_is_rejected(arguments, argument):
 
 
 def test_max_attempts_is_rejected_if_it_needs_a_receive_count_above_the_sqs_limit():
-    with pytest.raises(InvalidSettingsError, match="max_attempts = 200: must be from 1 to 100"):
-        pipeline(make_stack(), fifo=FifoOptions(on_poison="block"), max_attempts=200)
+    stack = make_stack()
+    pipeline(stack, fifo=FifoOptions(on_poison="block"), max_attempts=200)
+    (error,) = errors_of(stack, "receive-count")
+    assert "Fix: lower max_attempts" in error
 
 
 @pytest.mark.parametrize(
@@ -164,8 +166,10 @@ def test_max_attempts_is_rejected_if_it_needs_a_receive_count_above_the_sqs_limi
 )
 def test_a_filtered_lifecycle_rule_that_aborts_multipart_uploads_is_rejected(selection):
     rule = s3.LifecycleRule(abort_incomplete_multipart_upload_after=cdk.Duration.days(1), **selection)
-    with pytest.raises(InvalidSettingsError, match=r"lifecycle_rules\[0\].*S3 doesn't allow both"):
-        PayloadBucket(make_stack(), "Bucket", lifecycle_rules=[rule])
+    stack = make_stack()
+    PayloadBucket(stack, "Bucket", expiration=cdk.Duration.days(40), lifecycle_rules=[rule])
+    (error,) = errors_of(stack, "settings")
+    assert "S3 doesn't allow both" in error
 
 
 def test_payload_retention_is_based_on_the_queue_retention_or_on_the_sqs_maximum_if_unknown():
