@@ -25,8 +25,8 @@ from claim_check_ops.operations.dlq.report import CAME_BACK
 from claim_check_ops.operations.dlq.sending import RedriveOptions
 from claim_check_ops.operations.dlq.views import headline
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.shell.error_texts import common_text
 from claim_check_ops.shell.options import MIN_RATE, parse_bytes_per_second
+from claim_check_ops.shell.text import common_text
 from claim_check_ops.ui.receiver import open_dlq, receiver
 from claim_check_ops.ui.web import Page, consumer_command, link, optional, remembered, repeated, required, result_page
 

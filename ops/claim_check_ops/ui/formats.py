@@ -14,7 +14,6 @@ from claim_check.inbox import InboxRow
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.operations.events.advice import blocks_its_group
 from claim_check_ops.operations.events.row_views import row_document
-from claim_check_ops.shell.error_texts import without_fix
 from claim_check_ops.shell.text import (
     INLINE_COMMAND,
     counted,
@@ -24,6 +23,7 @@ from claim_check_ops.shell.text import (
     pasteable,
     printable,
     printable_prose,
+    without_fix,
 )
 
 _UNITS: Final = ((86_400, "day"), (3600, "hour"), (60, "minute"))

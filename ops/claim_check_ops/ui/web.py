@@ -42,7 +42,6 @@ def page_target() -> Target:
 
 
 def optional(name: str) -> str | None:
-    """Return a query parameter, or None if it's missing or empty."""
     return request.args.get(name) or None
 
 
@@ -52,7 +51,6 @@ def required(name: str, *, label: str | None = None) -> str:
 
 
 def repeated(name: str) -> list[str]:
-    """Return the distinct values of a repeatable query or form parameter."""
     return [_filled(name, value) for value in dict.fromkeys(request.values.getlist(name))]
 
 
@@ -128,7 +126,6 @@ def result_page(heading: str, text: str, *, succeeded: bool = True) -> str:
 
 
 def error_page(error: Exception) -> tuple[str, int]:
-    """Render an expected error, and return the page with its HTTP status."""
     if isinstance(error, NotFound):
         text = "There is no such page. Fix: start again from the status"
         return result_page("Page not found", text, succeeded=False), HTTPStatus.NOT_FOUND

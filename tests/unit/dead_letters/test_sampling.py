@@ -26,7 +26,7 @@ from claim_check_ops.operations.dlq.queue import Sample
 from claim_check_ops.operations.dlq.redrive import estimate, plan_document
 from claim_check_ops.operations.events.dead_letters import COMPLETED, UNTRACED, DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.dlq_world import DlqWorld
 from tests.support.harness import TTL_SECONDS
 

@@ -46,7 +46,6 @@ class Running:
 
 
 def running(sqs: SQSClient, url: str, *, now: float) -> list[Running]:
-    """Return the redrives that are running on a dead-letter queue."""
     return _running(sqs.list_queue_tags(QueueUrl=url).get("Tags", {}), now)
 
 

@@ -72,7 +72,6 @@ class Export:
 
 
 def check_new(folder: Path) -> None:
-    """Raise `InvalidSetting` if the path already exists."""
     if os.path.lexists(folder):
         raise InvalidSetting(f"{folder} already exists. Fix: name a new folder")
 

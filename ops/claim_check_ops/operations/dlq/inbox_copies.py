@@ -64,7 +64,6 @@ def save_skipped_message(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> 
 
 
 def why_no_copy(row: InboxRow, settings: ConsumerSettings) -> str:
-    """Return the reason why a row has no copy of its message."""
     if not settings.keep_messages:
         return "the pipeline has keep_messages=False"
     is_retried = not row.is_completed and not row.is_dead_letter

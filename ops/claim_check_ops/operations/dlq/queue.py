@@ -271,7 +271,6 @@ class DeadLetterQueue:
 
     @cached_property
     def inbox_changes(self) -> Inbox:
-        """The `Inbox` through which commands change the consumer's rows."""
         ttl = self.settings.inbox_ttl_seconds
         return Inbox(self.inbox, consumer=self.settings.consumer, ttl_seconds=ttl, runtime=self.runtime)
 

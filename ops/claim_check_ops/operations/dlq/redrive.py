@@ -239,7 +239,6 @@ def _first(planned: Sequence[Planned], count: int | None) -> list[Planned]:
 
 
 def plan_document(planned: Sequence[Planned], limit: Limit) -> Document:
-    """Return a redrive's plan as a JSON document."""
     sizes = [step.message.payload_bytes for step in planned if step.action == "send"]
     return {
         "messages": len(sizes),

@@ -286,7 +286,6 @@ class Accounts:
         return message.id in self._handled
 
     def note_sent(self, copies: Sequence[Moved]) -> None:
-        """Record the copies that SQS has confirmed."""
         self._handled.update(copy.sqs_message_id for copy in copies)
         self._copies |= {copy.copy_sqs_message_id: copy for copy in copies}
         self._report.moved += copies
@@ -355,14 +354,12 @@ def by_cause(stayed: Sequence[Stayed]) -> list[list[Stayed]]:
 
 
 def report_lines(report: Report, verb: Verb = "redrive") -> list[str]:
-    """Describe the results of a redrive in sentences."""
     names = [copy.message_id or copy.sqs_message_id for copy in report.failed]
     failed = [f"Failed again: {', '.join(names[:NAMES_SHOWN])}{', …' if names[NAMES_SHOWN:] else '.'}"] if names else []
     return [*outcome_lines(report, verb), *failed, *attention_lines(report, verb)]
 
 
 def outcome_lines(report: Report, verb: Verb = "redrive") -> list[str]:
-    """Describe what a redrive has done."""
     took = f" in {format_duration(report.seconds)}" if report.seconds >= 1 else ""
     sent = f"{counted(len(report.moved), 'message')} ({format_size(report.payload_bytes)} of payload){took}"
     lines = [f"{verb.capitalize()} {report.run} sent {sent if report.moved else 'no messages'}."]

@@ -49,7 +49,6 @@ _USERS_FIELDS: Final = frozenset({"attributes", "domainRef"})
 
 
 def why_unseen(*, at_limit: bool) -> str:
-    """Explain why SQS didn't return all of a queue's messages."""
     return AT_LIMIT if at_limit else WHY_UNSEEN
 
 
@@ -86,7 +85,6 @@ def other_queues_left_out(counts: Counter[str], verb: Verb = "redrive") -> list[
 def message_document(
     message: DeadLetteredMessage, *, now: float, retention_seconds: float, deadline: float | None = None
 ) -> Document:
-    """Return a JSON summary of a message."""
     return {
         "sqsMessageId": message.id,
         "messageId": message.event_id,
@@ -144,7 +142,6 @@ def details(
 
 
 def headline(message: DeadLetteredMessage) -> str:
-    """Return a message's reason and error on one line."""
     return ": ".join(filter(None, (message.reason, message.error)))
 
 

@@ -188,12 +188,10 @@ class DeadLetteredMessage:
 
     @property
     def source_queue(self) -> str | None:
-        """The name of the queue that the message came from, if known."""
         return source_queue_of(self.delivery)
 
     @property
     def event_id(self) -> str | None:
-        """The event ID, or None if the message has no envelope."""
         return self.envelope.message_id if self.envelope else None
 
     @property
@@ -307,12 +305,10 @@ class DeadLetteredMessage:
 
     @property
     def tenant_id(self) -> str:
-        """The tenant for display, which is ``-`` if it's unknown."""
         return self.known_tenant or "-"
 
     @property
     def event_type(self) -> str:
-        """The event type for display, which is ``-`` if it's unknown."""
         return self.known_type or "-"
 
     @property
@@ -323,7 +319,6 @@ class DeadLetteredMessage:
 
     @property
     def payload_bytes(self) -> int:
-        """The size of the payload, or 0 if it's unknown."""
         return self.envelope.payload.content_length if self.envelope else 0
 
     @property

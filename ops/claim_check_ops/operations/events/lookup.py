@@ -44,7 +44,6 @@ class EventIds:
         self.hashes = frozenset(self._ids_by_hash)
 
     def of(self, row: InboxRow) -> set[str]:
-        """Return the IDs in this collection that match an inbox row."""
         named = {name for name in (row.key, row.message_id, row.sqs_message_id) if name and name in self._ids}
         return named | self._ids_by_hash.get(row.event_key.rpartition("#")[2], set())
 

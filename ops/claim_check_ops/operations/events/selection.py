@@ -65,7 +65,6 @@ class Selection:
         return _among(parts.id_hash if parts else None, self.event_ids.hashes)
 
     def has_row(self, row: InboxRow) -> bool:
-        """Return whether an inbox row passes this selection's filters."""
         return (
             _among(row.consumer, self.consumers)
             and not row.is_marker
@@ -77,12 +76,10 @@ class Selection:
         )
 
     def has_outbox_row(self, row: OutboxRow) -> bool:
-        """Return whether an outbox row passes this selection's filters."""
         is_named = any(name in self.ids for name in (row.key, row.message_id, row.sqs_message_id))
         return self.has_kind(row.tenant_id, row.event_type) and (is_named or self.has_key(row.key))
 
     def has_kind(self, tenant: str, event_type: str) -> bool:
-        """Return whether this tenant and event type pass the filters."""
         return _among(tenant, self.tenants) and _among(event_type, self.types)
 
     def matches(self, message: DeadLetteredMessage, *, now: float) -> bool:

@@ -102,7 +102,6 @@ class CompletedEvents:
         return [identity for identity in self.selection.ids if identity not in known]
 
     def is_in_range(self, row: InboxRow) -> bool:
-        """Return whether a row's last change falls within the time range."""
         return self.after <= row.updated_at < (END_OF_TIME if self.before is None else self.before)
 
     def _is_due(self, row: InboxRow) -> bool:

@@ -15,7 +15,7 @@ from claim_check.messages.envelope_codec import encode
 from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check.testing import run_exported
 from claim_check.testing.faults import Crash
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.blocking_pipeline import BlockingPipeline
 from tests.support.dlq_world import broken
 from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, pointer, size

@@ -18,7 +18,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check_ops.operations.dlq.announcement import Running, stop_all
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.role import ConsumerRole
-from claim_check_ops.shell.terminal import iso, operator
+from claim_check_ops.shell.text import iso, operator
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader

@@ -10,7 +10,7 @@ from claim_check.inbox.rows import REPLACING, RERUN
 from claim_check.messages.delivery import queue_name
 from claim_check.testing.clock import START
 from claim_check_ops.cli.dlq import app
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.arrivals import CONDITIONS, Arrivals
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DAY, DlqWorld, broken

@@ -24,7 +24,7 @@ from claim_check.testing.clock import START
 from claim_check.testing.results import OUTBOX_TABLE
 from claim_check_ops.cli import app
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import BUCKET, CONSUMER, TENANT, TTL_SECONDS, Fakes, Sent, documents

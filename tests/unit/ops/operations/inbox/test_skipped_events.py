@@ -20,7 +20,7 @@ from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.report import Moved
 from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.inbox.skip import skip_event
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from tests.support.blocking_pipeline import BlockingPipeline
 from tests.support.dlq_world import DAY, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.harness import TTL_SECONDS
