@@ -11,7 +11,7 @@ import pytest
 
 from claim_check.aws import wiring
 from claim_check.errors import Unavailable
-from claim_check.inbox.rows import RERUN, is_deleted
+from claim_check.inbox.rows import RERUN, Status
 from claim_check.messages.delivery import queue_name
 from claim_check.settings import ForeignMessages
 from claim_check.sql import Connection
@@ -143,7 +143,7 @@ def test_delete_does_what_its_preview_listed(world, command, ids, left):
     assert (report["messages"], report["notDeleted"], left()) == (preview["messages"], [], {OTHER})
     backup = Path(report["copies"]).read_text()
     assert {name for name, identity in ids.items() if f'"{identity}"' in backup} == set(KINDS)
-    unmarked = [row for row in world.table.rows.values() if not is_deleted(row)]
+    unmarked = [row for row in world.table.rows.values() if row.status is not Status.DELETED]
     assert unmarked == [row for row in rows.values() if row.state == "COMPLETED"]
 
 
@@ -244,7 +244,7 @@ def test_delete_marks_a_row_in_postgresql_if_its_role_may(world, command, monkey
         dlq = replace(world.dlq(), inbox=wiring.inbox_table(as_operator))
         monkeypatch.setattr(world, "dlq", lambda: dlq)
         assert ("Warning" in command.run("delete", *EVERYTHING, "--go")) != is_allowed
-        assert is_deleted(dlq.inbox.rows([row.key])[row.key]) == is_allowed
+        assert (dlq.inbox.rows([row.key])[row.key].status is Status.DELETED) == is_allowed
 
 
 def test_delete_leaves_a_row_that_another_delivery_completes_meanwhile(world, command):
@@ -262,7 +262,7 @@ def test_delete_marks_the_row_of_a_copy_that_sqs_redrove_and_moved_back(world, c
     world.deliver(world.consumer(broken))
     world.moved_by_sqs(again)
     command.run("delete", *EVERYTHING, "--go")
-    assert is_deleted(world.row(sent))
+    assert world.row(sent).status is Status.DELETED
 
 
 def test_deleting_a_copy_from_a_former_dlq_does_not_drop_an_original_that_is_being_retried(world, command, monkeypatch):
@@ -281,7 +281,7 @@ def test_deleting_a_copy_from_a_former_dlq_does_not_drop_an_original_that_is_bei
 
     world.settle(lambda: world.consumer(dead_letter=False))
     assert world.effects(sent) == 1
-    assert all(is_deleted(world.row(one)) for one in given_up)
+    assert all(world.row(one).status is Status.DELETED for one in given_up)
 
 
 @pytest.mark.parametrize("options", ["--reason HandlerFailed", "--error RuntimeError"])

@@ -13,7 +13,6 @@ import pytest
 from claim_check import EventStates, Inline, PermanentError, RetryLater
 from claim_check.errors import InvalidSetting, PublishError, Unavailable
 from claim_check.foreign.extended_client import POINTER_CLASS
-from claim_check.inbox import message_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.publish.sender import Published
 from claim_check.spec.object_keys import parse_object_key
@@ -253,7 +252,7 @@ def test_resending_the_original_message_has_no_effect_after_its_file_is_replaced
         if reasons:
             world.replace(CORRECTED)
     world.assert_loaded()
-    assert json.loads(message_of(world.row(sent)))["payloadRef"]["key"] == world.row(sent).payload_key
+    assert json.loads(world.row(sent).kept_message.rebuilt_body)["payloadRef"]["key"] == world.row(sent).payload_key
 
 
 def test_a_fifo_queue_does_not_drop_the_second_of_two_replacements(tmp_path):
@@ -497,12 +496,12 @@ def test_after_dlq_replace_the_handler_still_sees_the_uploaded_files_original_s3
 
     row = world.table.rows[seen[0].effect_token]
     world.inbox().rerun(row)
-    world.send_body(message_of(row))
+    world.send_body(row.kept_message.rebuilt_body)
     world.work()
     assert [message.payload for message in seen] == [seen[0].payload] * 4
 
     world.inbox().rerun(world.table.rows[row.key])
-    world.send_body(message_of(row).replace("acme/orders.csv", "acme/other.csv"))
+    world.send_body(row.kept_message.rebuilt_body.replace("acme/orders.csv", "acme/other.csv"))
     world.work()
     assert world.reasons() == ["UntrustedReference"]
 

@@ -15,7 +15,7 @@ from claim_check.aws import wiring
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import AlreadyStaged, Unavailable
 from claim_check.handler.message import Message
-from claim_check.inbox import RERUN, Guard, InboxRow, Refused, message_of
+from claim_check.inbox import RERUN, Guard, InboxRow, Refused
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.envelope_codec import decode, encode
 from claim_check.messages.payload_kinds import Claim
@@ -112,10 +112,10 @@ def test_a_completed_row_keeps_its_message_without_duplicating_fields(*, inline:
     sent = world.send(replace(world.envelope(b"[]", inline=inline), **changes))
     world.settle(lambda: world.consumer(lazy))
     row = world.row(sent)
-    assert decode(message_of(row)) == sent.envelope
+    assert decode(row.kept_message.rebuilt_body) == sent.envelope
     assert str(row.event_type) not in str(row.message)
-    assert {message_of(replace(row, message=one)) for one in (None, "{", "[]", '{"v":2}')} == {""}
-    assert message_of(replace(row, message=encode(sent.envelope))) == encode(sent.envelope), (
+    assert {replace(row, message=one).kept_message.rebuilt_body for one in (None, "{", "[]", '{"v":2}')} == {""}
+    assert replace(row, message=encode(sent.envelope)).kept_message.rebuilt_body == encode(sent.envelope), (
         "as earlier versions wrote it"
     )
 
