@@ -15,7 +15,7 @@ from typing import Any, Final
 from aws_cdk import Stage
 
 from claim_check.spec.limits import SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
-from claim_check_cdk.base.durations import DAY, format_seconds
+from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.findings import report_at_synth
 from claim_check_cdk.base.registry import holder_of, shared_facts, shared_list
 from claim_check_cdk.retention_plan import RetentionPlan, longest
@@ -31,26 +31,29 @@ def apply_rules(kind: str, part: Any, *, scope: Any = None, **facts: Any) -> Non
         shared_list(part, "parts").append((stage, kind, part, facts))
     if kind == "queue":
         least = max(facts["visibility_factor"], 1) * (facts["timeout"] or 0) + facts["window"]
+        report_at_synth(part, "dead-letter-queue", lambda: _dead_letter_problems(part))
         report_at_synth(part, "message-retention", lambda: _queue_problems(part))
         report_at_synth(part, "visibility-too-short", lambda: _visibility_problems(part, least))
     elif kind == "retention" and scope is None:
         report_at_synth(part, "payload-retention", lambda: _bucket_problems(part))
 
 
-def _queue_problems(part: Any) -> Iterator[str]:
+def _dead_letter_problems(part: Any) -> Iterator[str]:
     plan = _final_plan(part, part.retention_plan())
-    kept = f"retention = {format_seconds(plan.source)}"
-    if part.dead_letter_queue is not None and plan.dlq < plan.source:
-        yield f"{kept}: must not exceed the DLQ's, or SQS can delete a dead letter. Fix: raise dead_letter_retention."
-    properties = _properties_of(part.queue)
-    receives = _number(properties.get("RedrivePolicy", {}).get("maxReceiveCount"), unknown=1)
-    if properties and part.dead_letter_queue is not None and "RedrivePolicy" not in properties:
+    if part.dead_letter_queue and plan.dlq < plan.source:
+        yield "The DLQ's retention is below the queue's, so it can lose messages. Fix: raise dead_letter_retention."
+    if part.dead_letter_queue and (queue := _properties_of(part.queue)) and "RedrivePolicy" not in queue:
         yield "The queue has no DLQ, so failing messages expire. Fix: pass dead_letter_queue where you create it."
+
+
+def _queue_problems(part: Any) -> Iterator[str]:
+    queue = _properties_of(part.queue)
+    receives = _number(queue.get("RedrivePolicy", {}).get("maxReceiveCount"), 1)
     if shared_facts(part, "consumers").of(part.queue):  # The library shortens the visibility timeout for its retries.
         receives = 1
-    hidden = _number(properties.get("VisibilityTimeout"), unknown=0) * receives
-    if plan.source <= hidden + _number(properties.get("DelaySeconds"), unknown=0):
-        yield f"{kept}: a failing message expires before it reaches a DLQ. Fix: raise it, or lower max_receive_count."
+    hidden = _number(queue.get("VisibilityTimeout"), 0) * receives + _number(queue.get("DelaySeconds"), 0)
+    if _final_plan(part, part.retention_plan()).source <= hidden:
+        yield f"A failing message needs {hidden} s to reach the DLQ. Fix: raise retention, or lower max_receive_count."
 
 
 def _visibility_problems(part: Any, least: int) -> Iterator[str]:
@@ -85,24 +88,24 @@ def _ends_of(rule: dict[str, Any], *, versioned: bool) -> list[int]:
         ends += [rule.get("NoncurrentVersionExpirationInDays")]
         moves += [rule.get("NoncurrentVersionTransition", {}), *rule.get("NoncurrentVersionTransitions", [])]
     ends += [move.get("TransitionInDays", 0) for move in moves if str(move.get("StorageClass")).upper() in _ARCHIVES]
-    return [_number(end, unknown=0) for end in ends if end is not None]
+    return [_number(end, 0) for end in ends if end is not None]
 
 
 def _final_plan(part: Any, plan: RetentionPlan) -> RetentionPlan:
     """Update a plan with its queues' final properties. A deploy-time value counts as the most that SQS allows."""
     if queue := _properties_of(part.queue):
-        source = _number(queue.get("MessageRetentionPeriod", 4 * DAY), unknown=SQS_MAX_RETENTION_SECONDS)
-        processing = _number(queue.get("VisibilityTimeout", 30), unknown=SQS_MAX_VISIBILITY_SECONDS)
+        source = _number(queue.get("MessageRetentionPeriod", 4 * DAY), SQS_MAX_RETENTION_SECONDS)
+        processing = _number(queue.get("VisibilityTimeout", 30), SQS_MAX_VISIBILITY_SECONDS)
         has_other_dlq = "RedrivePolicy" in queue and not plan.dlq
         plan = replace(
             plan, source=source, processing=processing, dlq=SQS_MAX_RETENTION_SECONDS if has_other_dlq else plan.dlq
         )
     if dlq := _properties_of(getattr(part, "dead_letter_queue", None)):
-        plan = replace(plan, dlq=_number(dlq.get("MessageRetentionPeriod", 4 * DAY), unknown=SQS_MAX_RETENTION_SECONDS))
+        plan = replace(plan, dlq=_number(dlq.get("MessageRetentionPeriod", 4 * DAY), SQS_MAX_RETENTION_SECONDS))
     return plan
 
 
-def _number(value: object, *, unknown: int) -> int:
+def _number(value: object, unknown: int) -> int:
     return int(str(value)) if str(value).isdecimal() else unknown
 
 

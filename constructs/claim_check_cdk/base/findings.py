@@ -17,18 +17,11 @@ from claim_check_cdk.base.validation import fail_synthesis, validate_at_synth
 
 
 class Severity(Enum):
-    """How serious a finding is.
+    """How serious a finding is. An error fails synthesis, unless it's acknowledged."""
 
-    Attributes:
-        ERROR: The app itself shows that data would be lost, leaked, or applied wrongly, or that the stack can't work.
-            Synthesis fails, unless the finding is acknowledged.
-        WARNING: Synthesis can't see enough, or the cost is only time or money.
-        INFO: Nothing needs to change.
-    """
-
-    ERROR = auto()
-    WARNING = auto()
-    INFO = auto()
+    ERROR = auto()  # The app itself shows that data would be lost, leaked, or applied wrongly, or the stack can't work.
+    WARNING = auto()  # Synthesis can't see enough, or the cost is only time or money.
+    INFO = auto()  # Nothing needs to change.
 
 
 _WARNINGS: Final = {

@@ -18,7 +18,9 @@ from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.tokens import lazy_number
 from claim_check_ops.operations.status.collect import OWN_QUEUE
 from tests.support.templates import (
+    all_errors_of,
     broken_rules_of,
+    errors_of,
     findings,
     imported_queue,
     make_stack,
@@ -287,27 +289,8 @@ def test_payload_retention_includes_queue_retention_dlq_retention_and_visibility
 @pytest.mark.parametrize(
     "settings, argument, says",
     [
-        (
-            {"retention": cdk.Duration.days(14), "dead_letter_retention": cdk.Duration.days(4)},
-            "dead_letter_retention",
-            "must not be below retention = 14 d",
-        ),
-        (
-            {"visibility_timeout": cdk.Duration.seconds(359)},
-            "visibility_timeout",
-            "6 x function timeout + max_batching_window = 6 x 60 s + 0 s = 360 s",
-        ),
-        (
-            {"function_timeout": cdk.Duration.minutes(15), "visibility_timeout": cdk.Duration.minutes(89)},
-            "visibility_timeout",
-            "= 5400 s",
-        ),
-        ({"max_receive_count": 0}, "max_receive_count", "must be at least 1"),
-        (
-            {"max_receive_count": 101, "fifo": FifoOptions(on_poison="block")},
-            "max_receive_count",
-            "must be at least 102 (an outage of 6 h, behind nine failing messages in its group)",
-        ),
+        ({"max_receive_count": 0}, "max_receive_count", "must be from 1 to 1000"),
+        ({"retention": cdk.Duration.days(15)}, "retention", "must be at most 14 d"),
         ({"outage": cdk.Duration.days(4)}, "outage", "must be shorter than retention = 4 d"),
         (
             {"fifo": FifoOptions(on_poison="block"), "dead_letter_retention": cdk.Duration.days(14)},
@@ -326,12 +309,47 @@ def test_invalid_settings_are_rejected(settings: dict[str, Any], argument: str, 
     assert mistake.fix
 
 
-def test_a_pipeline_names_the_function_timeout_that_its_queue_needs() -> None:
+@pytest.mark.parametrize("is_imported", [False, True])
+@pytest.mark.parametrize(
+    "settings, rule, says",
+    [
+        (
+            {"retention": cdk.Duration.days(14), "dead_letter_retention": cdk.Duration.days(4)},
+            "dead-letter-queue",
+            "Fix: raise dead_letter_retention",
+        ),
+        ({"visibility_timeout": cdk.Duration.seconds(359)}, "visibility-too-short", "6 x 60 s + 0 s = 360 s"),
+        (
+            {
+                "visibility_timeout": cdk.Duration.seconds(359),
+                "retention": cdk.Duration.seconds(lazy_number(lambda: DAY)),
+            },
+            "visibility-too-short",
+            "Fix: raise visibility_timeout",
+        ),
+        ({"max_receive_count": 101, "fifo": FifoOptions(on_poison="block")}, "receive-count", "max_receive_count=102"),
+    ],
+)
+def test_synthesis_names_the_argument_to_change_for_a_new_or_an_imported_queue(settings, rule, says, is_imported):
     stack = new_stack()
-    with pytest.raises(InvalidSettingsError, match=r"function_timeout=Duration\.seconds\(180\)"):
-        without_function(stack, "Refused", queue=MessageQueue(stack, "Default"))
-    advised = MessageQueue(stack, "Advised", function_timeout=cdk.Duration.seconds(180))
-    assert without_function(stack, queue=advised).queue is advised
+    queue = imported_queue(stack, fifo="fifo" in settings) if is_imported else None
+    MessageQueue(stack, "Queue", queue=queue, **settings)
+    ((found, text),) = all_errors_of(stack)
+    assert found == rule
+    assert says in text
+
+
+@pytest.mark.parametrize("is_imported", [False, True])
+def test_a_pipeline_names_the_function_timeout_that_its_queue_needs(is_imported) -> None:
+    def errors(**options):
+        stack = new_stack()
+        queue = imported_queue(stack) if is_imported else None
+        without_function(stack, queue=MessageQueue(stack, "Queue", queue=queue, **options))
+        return errors_of(stack, ".*")
+
+    (error,) = errors()
+    assert "function_timeout=Duration.seconds(180)" in error
+    assert errors(function_timeout=cdk.Duration.seconds(180)) == []
 
 
 @pytest.mark.parametrize("minutes, hours", [(30, 3), (90, 9), (180, 12)])
@@ -383,35 +401,29 @@ def test_an_imported_dlq_uses_its_declared_retention_or_14_days() -> None:
     assert queue.retention_plan().dlq == 9 * DAY
 
 
-def test_an_existing_dlq_with_a_shorter_retention_than_its_source_is_rejected() -> None:
-    stack = make_stack()
-    short = sqs.Queue(stack, "Short")  # SQS's default: 4 days
-    with pytest.raises(InvalidSettingsError, match=r"dead_letter_retention = 4 d: must not be below retention = 5 d"):
-        MessageQueue(stack, "Queue", retention=cdk.Duration.days(5), dead_letter_queue=short)
+@pytest.mark.parametrize("is_imported", [False, True])
+def test_an_existing_dlq_with_a_shorter_retention_than_its_source_is_rejected(is_imported) -> None:
+    stack = new_stack()
+    short = {"dead_letter_queue": sqs.Queue(stack, "Short")}  # SQS's default: 4 days
+    if is_imported:
+        short = {"dead_letter_queue": imported_queue(stack), "dead_letter_retention": cdk.Duration.days(4)}
+    MessageQueue(stack, "Queue", retention=cdk.Duration.days(5), **short)
+    (error,) = errors_of(stack, "dead-letter-queue")
+    assert "= 4 d: must not be below its source queue's retention of 5 d" in error
 
 
-def test_all_invalid_settings_are_reported_together() -> None:
-    with pytest.raises(InvalidSettingsError) as raised:
-        MessageQueue(
-            make_stack(),
-            "Queue",
-            retention=cdk.Duration.days(4),
-            dead_letter_retention=cdk.Duration.days(2),
-            visibility_timeout=cdk.Duration.seconds(1),
-            max_receive_count=0,
-        )
-    assert {mistake.argument for mistake in raised.value.mistakes} == {
-        "dead_letter_retention",
-        "visibility_timeout",
-        "max_receive_count",
-    }
+def test_one_synthesis_reports_the_mistakes_of_several_constructs() -> None:
+    stack = new_stack()
+    MessageQueue(stack, "Short", retention=cdk.Duration.days(4), dead_letter_retention=cdk.Duration.days(2))
+    queue = MessageQueue(stack, "Queue", visibility_timeout=cdk.Duration.seconds(1), max_receive_count=5)
+    without_function(stack, queue=queue)
+    rules = sorted(rule for rule, _ in all_errors_of(stack))
+    assert rules == ["dead-letter-queue", "receive-count", "visibility-too-short"]
 
 
 def test_the_retention_calculation_rejects_negative_redrive_rounds_and_a_zero_duration() -> None:
-    queue = MessageQueue(make_stack(), "Queue", fifo=FifoOptions(on_poison="dead-letter"))
-    terms = RetentionTerms(redrive_rounds=-1, before_send=cdk.Duration.seconds(0))
     with pytest.raises(InvalidSettingsError) as raised:
-        queue.retention_plan(terms)
+        RetentionTerms(redrive_rounds=-1, before_send=cdk.Duration.seconds(0))
     assert {mistake.argument for mistake in raised.value.mistakes} == {"redrive_rounds", "before_send"}
 
 

@@ -10,13 +10,14 @@ from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Template
 from aws_cdk.aws_lambda_event_sources import SqsEventSource
 
-from claim_check_cdk import FifoOptions, InboxTable, InvalidSettingsError, MessageQueue, S3Ingest
+from claim_check_cdk import FifoOptions, InboxTable, MessageQueue, S3Ingest
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
     broken_rules_of,
     cfn_at,
     errors_of,
+    imported_queue,
     make_function,
     new_stack,
     rules_of,
@@ -78,15 +79,32 @@ def test_a_queue_that_blocks_has_no_dlq_to_warn_about(stack):
 @pytest.mark.parametrize("unwrapped", [False, True])
 def test_this_librarys_consumers_reject_five_receives(stack, queue_class, reader, unwrapped):
     queue = queue_class(stack, "Orders", function_timeout=TIMEOUT, max_receive_count=5)
-    with pytest.raises(InvalidSettingsError, match="at least 57") as raised:
-        reader(stack, queue=queue.queue if unwrapped else queue)
-    assert [mistake.argument for mistake in raised.value.mistakes] == ["max_receive_count"]
+    reader(stack, queue=queue.queue if unwrapped else queue)
+    (error,) = errors_of(stack, "receive-count")
+    assert "max_receive_count=57" in error
+
+
+@pytest.mark.parametrize(
+    "declared, options, rule, fix",
+    [
+        ({"max_receive_count": 5}, {}, "receive-count", "max_receive_count=57"),
+        ({}, {"max_attempts": 29}, "receive-count", "lower max_attempts"),
+        ({}, {"retry_for": cdk.Duration.hours(12)}, "receive-count", "shorten retry_for"),
+        ({"retention": cdk.Duration.minutes(29)}, {}, "retry-retention", "raise retention"),
+    ],
+)
+def test_an_imported_queue_is_checked_by_what_its_construct_declares(stack, declared, options, rule, fix):
+    queue = MessageQueue(stack, "Orders", queue=imported_queue(stack), function_timeout=TIMEOUT, **declared)
+    without_function(stack, queue=queue, **options)
+    (error,) = errors_of(stack, rule)
+    assert fix in error
 
 
 def test_a_fifo_pipeline_keeps_its_higher_minimum(stack):
     queue = MessageQueue(stack, "Orders", fifo=FIFO, function_timeout=TIMEOUT, max_receive_count=101)
-    with pytest.raises(InvalidSettingsError, match="at least 102"):
-        without_function(stack, queue=queue)
+    without_function(stack, queue=queue, retry_for=cdk.Duration.seconds(0))
+    (error,) = errors_of(stack, "receive-count")
+    assert "at least 102" in error
 
 
 def test_an_override_cannot_lower_a_pipelines_count(stack, queue_class):

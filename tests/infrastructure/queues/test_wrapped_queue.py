@@ -29,7 +29,7 @@ def own_queue(stack, *, max_receive_count=300, visibility_timeout=VISIBILITY):
     "setting, reported",
     [
         ({"max_receive_count": 5}, r"max_receive_count = 5 .*'Stack/Own' has 300\."),
-        ({"visibility_timeout": Duration.minutes(10)}, r"visibility_timeout = 600 s .*'Stack/Own' has 1080 s\."),
+        ({"visibility_timeout": Duration.minutes(10)}, r"visibility_timeout = 10 min .*'Stack/Own' has 18 min\."),
     ],
 )
 def test_a_setting_fails_until_the_wrapped_queue_has_it(setting, reported):
@@ -74,9 +74,9 @@ def test_a_plain_dlq_with_the_default_retention_suits_a_default_queue():
 @pytest.mark.parametrize("options", [{}, {"retry_for": Duration.minutes(30)}], ids=["default", "retry_for"])
 def test_a_queue_without_a_dlq_is_advised_a_count_that_the_pipeline_accepts(options):
     stack = new_stack()
-    with pytest.raises(InvalidSettingsError) as caught:
-        without_function(stack, queue=sqs.Queue(stack, "Own", visibility_timeout=VISIBILITY), **options)
-    (count,) = re.findall(r"max_receive_count=(\d+)\)", str(caught.value))
+    without_function(stack, queue=sqs.Queue(stack, "Own", visibility_timeout=VISIBILITY), **options)
+    (error,) = errors_of(stack, "dead-letter-queue")
+    (count,) = re.findall(r"max_receive_count=(\d+)\)", error)
 
     stack = new_stack()
     without_function(stack, queue=own_queue(stack, max_receive_count=int(count)), **options)

@@ -14,7 +14,7 @@ from aws_cdk import aws_kms as kms
 from aws_cdk.assertions import Template
 
 import claim_check
-from claim_check_cdk import DomainTable, InboxTable, InvalidSettingsError, MessageQueue, RetentionTerms
+from claim_check_cdk import DomainTable, InboxTable, MessageQueue, RetentionTerms
 from claim_check_cdk.base.durations import DAY
 from tests.support.templates import (
     findings,
@@ -261,6 +261,6 @@ def test_a_table_without_ttl_is_refused_instead_of_having_its_own_items_expire()
         without_function(stack, inbox=dynamodb.Table(stack, "Table", partition_key=key, **options))
         return only(Template.from_stack(stack), "AWS::DynamoDB::Table")["TimeToLiveSpecification"]
 
-    with pytest.raises(InvalidSettingsError, match="pass time_to_live_attribute='ttl'"):
+    with pytest.raises(RuntimeError, match="pass time_to_live_attribute='ttl'"):
         wrap()
     assert wrap(time_to_live_attribute="ttl") == {"AttributeName": "ttl", "Enabled": True}

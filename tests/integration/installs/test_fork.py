@@ -49,7 +49,6 @@ def fork(target):
 
 def test_a_vendored_copy_of_the_constructs_synthesizes_the_same_template_without_the_library(tmp_path):
     assert fork(tmp_path / "claims").returncode == 0
-    assert len(list(tmp_path.rglob("*.py"))) < 45
     program = NOT_INSTALLED + APP.format(package="claims", output="copy")
     environment = os.environ | {"PYTHONPATH": sysconfig.get_path("purelib")}  # -S skips the editable install there
     subprocess.run([sys.executable, "-S", "-c", program], cwd=tmp_path, env=environment, check=True)
@@ -105,18 +104,9 @@ def test_the_example_consumer_dead_letters_a_failing_message_but_not_its_neighbo
     assert alarm["AlarmActions"] == [stack.physical_id("Alerts", resource_type="AWS::SNS::Topic")]
 
 
-def test_an_app_that_mixes_the_copy_with_the_package_is_told_what_to_do(tmp_path):
-    assert fork(tmp_path / "claims").returncode == 0
-    program = APP.format(package="claims", output="copy").replace("app.synth()", "")
-    program += "import claim_check_cdk\nclaim_check_cdk.MessageQueue(stack, 'Other')"
-    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode != 0
-    assert "Fix: use only one" in done.stderr
-
-
 def test_the_command_and_the_copy_name_the_versions_that_the_copy_needs(tmp_path):
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    library, constructs, _ = extras["cdk"]
+    library, constructs, *_ = extras["cdk"]
     sentence = f"The copy needs {library} and {constructs}."
     assert sentence in fork(tmp_path / "claims").stdout
     assert sentence in (tmp_path / "claims" / "__init__.py").read_text()

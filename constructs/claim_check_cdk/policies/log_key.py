@@ -1,2 +1,0 @@
-# ruff: noqa
-from claim_check_cdk.policies.service_access import let_logs_encrypt

@@ -1,2 +1,0 @@
-# ruff: noqa
-from claim_check_cdk.routes.subscription_filters import with_plain_conditions

@@ -1,2 +1,0 @@
-# ruff: noqa
-from claim_check_cdk.routes.publishers import check_has_subscriber, check_subscribed

@@ -1,2 +1,0 @@
-# ruff: noqa
-from claim_check_cdk.stores.tables import RetainedTable

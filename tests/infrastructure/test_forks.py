@@ -1,0 +1,161 @@
+"""Copies of the constructs are small and safe, and can share an app with the package."""
+
+import ast
+import importlib
+import inspect
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import aws_cdk as cdk
+import pytest
+from aws_cdk import aws_iam as iam
+from aws_cdk import aws_kms as kms
+from aws_cdk import aws_s3 as s3
+from aws_cdk.assertions import Template
+
+import claim_check_cdk as package
+from tests.support.templates import (
+    PROJECT,
+    acknowledged,
+    all_errors_of,
+    cfn_at,
+    new_stack,
+    only,
+    pipeline,
+    without_function,
+)
+
+days = cdk.Duration.days
+TIMEOUT = cdk.Duration.minutes(3)
+GLACIER = [s3.Transition(storage_class=s3.StorageClass.GLACIER, transition_after=days(30))]
+
+
+@pytest.fixture(scope="module")
+def fork(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("fork")
+    subprocess.run([sys.executable, PROJECT / "scripts" / "fork.py", folder / "team_claims"], check=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(folder)
+        yield importlib.import_module("team_claims")
+
+
+def edited(construct, old, new):
+    """Return the class of a construct whose file has been edited."""
+    source = Path(inspect.getfile(construct)).read_text(encoding="utf-8")
+    assert source.count(old) == 1
+    names = {"__name__": construct.__module__}
+    exec(source.replace(old, new), names)  # noqa: S102 - our own
+    return names[construct.__name__]
+
+
+def rules_broken_in(stack):
+    return {rule for rule, _ in all_errors_of(stack)}
+
+
+def test_the_fork_has_at_most_12_files_and_2500_lines_of_code_and_no_undefined_name(fork):
+    folder = Path(fork.__file__).parent
+    code = "".join(file.read_text(encoding="utf-8") for file in folder.glob("*.py"))
+    assert sum(file.is_file() for file in folder.iterdir()) <= 12
+    assert code.count("\n") <= 2500
+    assert not re.search(r"^ *(from|import) claim_check", code, re.MULTILINE)
+    subprocess.run(
+        [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select", "F", folder], check=True
+    )
+
+
+@pytest.mark.parametrize("construct", [package.MessageQueue, package.PayloadBucket, package.InboxTable])
+def test_a_construct_that_can_be_copied_imports_only_documented_names(construct):
+    page = (PROJECT / "docs" / "deploy" / "fork.md").read_text(encoding="utf-8")
+    nodes = ast.walk(ast.parse(Path(inspect.getfile(construct)).read_bytes()))
+    (ours,) = (node for node in nodes if isinstance(node, ast.ImportFrom) and node.module.startswith("claim_check"))
+    assert ours.module == "claim_check_cdk.building_blocks"
+    assert [alias.name for alias in ours.names if f"`{alias.name}`" not in page] == []
+
+
+def test_the_fork_has_the_same_template_and_acknowledgments_as_the_package(fork):
+    def built_with(source):
+        stack = new_stack()
+        key = kms.Alias.from_alias_name(stack, "Key", "alias/company")
+        queue = source.MessageQueue(stack, "Queue", encryption_key=key, retention=days(7))
+        logs = s3.Bucket(stack, "Logs")
+        bucket = source.PayloadBucket(stack, "Bucket", encryption_key=key, versioned=True, access_logs_bucket=logs)
+        bucket.retain_for(queue, terms=source.RetentionTerms(audit=days(3)))
+        role = iam.Role(stack, "Role", assumed_by=iam.AccountRootPrincipal())
+        queue.grant_consume(role)
+        bucket.grant_put(role, tenants=["acme"])
+        cdk.RemovalPolicies.of(bucket).destroy()
+        return Template.from_stack(stack).to_json(), acknowledged(stack)
+
+    assert built_with(fork) == built_with(package)
+
+
+@pytest.mark.parametrize(
+    "of_queue, of_bucket, override, rule",
+    [
+        ({}, {"expiration": days(39)}, None, None),
+        ({}, {"lifecycle_rules": [s3.LifecycleRule(prefix="reports/", expiration=days(1))]}, None, None),
+        ({}, {"lifecycle_rules": [s3.LifecycleRule(expiration=days(38))]}, None, "payload-retention"),
+        ({}, {"lifecycle_rules": [s3.LifecycleRule(transitions=GLACIER)]}, None, "payload-retention"),
+        ({}, {}, ("Queue/Queue", "MessageRetentionPeriod", 5 * 86_400), "payload-retention"),
+        ({}, {}, ("Queue/Queue", "MessageRetentionPeriod", {"Ref": "AWS::StackName"}), "payload-retention"),
+        ({}, {}, ("Bucket/Bucket", "LifecycleConfiguration.Rules.0.ExpirationInDays", 38), "payload-retention"),
+        ({"retention": days(5), "dead_letter_retention": days(4)}, {}, None, "dead-letter-queue"),
+        ({"retention": cdk.Duration.hours(1)}, {}, None, "message-retention"),
+        ({"visibility_timeout": cdk.Duration.minutes(5)}, {}, None, "visibility-too-short"),
+    ],
+)
+def test_the_fork_alone_refuses_the_same_retentions_as_the_package(fork, of_queue, of_bucket, override, rule):
+    for source in (fork, package):
+        stack = new_stack()
+        source.PayloadBucket(stack, "Bucket", **of_bucket).retain_for(source.MessageQueue(stack, "Queue", **of_queue))
+        if override:
+            cfn_at(stack, override[0]).add_property_override(*override[1:])
+        assert rules_broken_in(stack) == {rule} - {None}
+
+
+def test_the_fork_alone_refuses_a_short_expiration_and_an_edit_that_outlasts_it(fork):
+    stack = new_stack()
+    fork.PayloadBucket(stack, "Bucket", expiration=days(38)).retain_for(fork.MessageQueue(stack, "Queue"))
+    with pytest.raises(RuntimeError, match="expiration = 38 d: must be at least 39 d"):
+        Template.from_stack(stack)
+
+    stack = new_stack()
+    queue = edited(fork.MessageQueue, "retention_period=self._retention", "retention_period=Duration.days(14)")
+    fork.PayloadBucket(stack, "Bucket").retain_for(queue(stack, "Queue"))
+    assert rules_broken_in(stack) == {"payload-retention"}
+
+
+def test_the_fork_and_the_package_compute_one_retention_from_all_their_queues_and_archives(fork):
+    def built_with(source):
+        stack = new_stack()
+        bucket = source.PayloadBucket(stack, "Bucket")
+        queue = source.MessageQueue(stack, "Queue", function_timeout=TIMEOUT)
+        pipeline(stack, queue=queue, bucket=bucket)
+        # Neither of these is passed a construct from the fork.
+        without_function(stack, "Longer", bucket=bucket.bucket, retention=days(10))
+        package.MessageQueue(stack, "Watched", queue=queue.queue).count_archive(days(30))
+        return Template.from_stack(stack)
+
+    mixed = built_with(fork)
+    assert mixed.to_json() == built_with(package).to_json()
+    rules = only(mixed, "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
+    assert [rule["ExpirationInDays"] for rule in rules if rule["Id"].startswith("expire-payloads")] == [69, 69]
+
+
+def test_the_packages_rules_check_a_fork_in_the_same_app(fork):
+    stack = new_stack()
+    bucket = edited(fork.PayloadBucket, "enforce_ssl=True,\n            minimum_tls_version=1.2,", "")(stack, "Bucket")
+    queue = fork.MessageQueue(stack, "Queue", function_timeout=TIMEOUT, max_receive_count=5)
+    without_function(stack, queue=queue, bucket=bucket)
+    assert rules_broken_in(stack) == {"encryption", "receive-count"}
+
+
+@pytest.mark.parametrize("factor, rules", [(2, set()), (0, {"visibility-too-short"})])
+def test_the_visibility_factor_is_changed_in_the_construct_alone(fork, factor, rules):
+    queue = edited(fork.MessageQueue, "_VISIBILITY_FACTOR: Final = 6", f"_VISIBILITY_FACTOR: Final = {factor}")
+    stack = new_stack()
+    tested = pipeline(stack, queue=queue(stack, "Queue", function_timeout=TIMEOUT))
+    assert tested.queue.visibility_timeout.to_minutes() == 3 * factor
+    assert rules_broken_in(stack) == rules
