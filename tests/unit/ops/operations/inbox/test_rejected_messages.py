@@ -18,6 +18,7 @@ from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.operations.erase.erasure import Erasure
 from claim_check_ops.operations.erase.report import ErasureReport
 from claim_check_ops.operations.status.checks import blocked_groups
+from claim_check_ops.operations.status.facts import FunctionFacts
 from tests.support import rejections
 from tests.support.blocking_pipeline import BlockingPipeline
 from tests.support.harness import CONSUMER, EVENT_TYPE, TENANT, TTL_SECONDS
@@ -60,7 +61,7 @@ def processed(pipeline):
 
 def findings(pipeline):
     rows = list(pipeline.inbox.open_rows(CONSUMER))
-    functions = SimpleNamespace(selector="")
+    functions = FunctionFacts(names=[], metrics=None, mappings=None, failed_reads=[])
     return list(blocked_groups(SimpleNamespace(settings=pipeline.settings, rows=rows, functions=functions)))
 
 
@@ -156,7 +157,7 @@ def erase(pipeline, monkeypatch, tenant, *ids):
     rows = pipeline.world.table.rows
     pipeline.inbox.tenant_rows = lambda name: [row for row in rows.values() if row.tenant_id == name]
     monkeypatch.setattr("claim_check_ops.operations.erase.erasure.inbox_table", lambda _: pipeline.inbox)
-    monkeypatch.setattr(Erasure, "_announce_scans", lambda _: None)
+    monkeypatch.setattr(Erasure, "_cost_of_scans", lambda _: "")
     report = ErasureReport(tenant_id=tenant, dry_run=False)
     erasure = Erasure(report, ids, [DeployedFunction(None, pipeline.variables)], other_functions=None)
     for name, numbers in erasure.stores():
