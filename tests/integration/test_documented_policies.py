@@ -36,7 +36,7 @@ from claim_check_cdk import (
 )
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
-from claim_check_ops.shell.terminal import iso
+from claim_check_ops.shell.text import iso
 from demo.deployment import is_empty
 from demo.waiting import wait_until
 from tests.integration.incidents.conftest import CODE

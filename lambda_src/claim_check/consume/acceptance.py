@@ -87,7 +87,7 @@ def _refusal(error: Exception, decoder: Decoder) -> PermanentError:
 def _as_spelled(error: PermanentError, delivery: Delivery, settings: ConsumerSettings) -> PermanentError:
     if settings.foreign is None:
         return error
-    from claim_check.foreign.field_errors import as_spelled  # shortens the cold start of other consumers
+    from claim_check.foreign.reading import as_spelled  # shortens the cold start of other consumers
 
     return as_spelled(error, delivery)
 

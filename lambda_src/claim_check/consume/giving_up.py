@@ -104,7 +104,7 @@ class DeadLetter:
         """Return the decoder's result for a message, so that operators can see it in the DLQ."""
         if self.translate is None:
             return None
-        from claim_check.foreign.records import record_of  # most consumers have no decoder
+        from claim_check.foreign.reading import record_of  # most consumers have no decoder
 
         return record_of(task.delivery, self.translate)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
 
 from claim_check.errors import InvalidSetting, PayloadTooLarge
-from claim_check.handler.attributes import attributes_of
+from claim_check.inbox.message_attributes import attributes_of
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim, Inline, UnverifiedClaim
 from claim_check.payloads import parsing

@@ -23,8 +23,7 @@ from claim_check.errors import CommitFailed, OutboxFull, Unavailable
 from claim_check.handler.transaction import duplicates_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.outbox.rows import OutboxRow, ended_transaction, refused_type, staged_before
-from claim_check.retry import Retry
-from claim_check.runtime import Deadline, Runtime
+from claim_check.runtime import Deadline, Retry, Runtime
 from claim_check.spec import tables
 from claim_check.spec.limits import OUTBOX_GROUP_MAX_PENDING, TRANSACTION_MAX_ITEMS
 from claim_check.spec.stored_formats import FORMER_OUTBOX_STATES, current_outbox_item

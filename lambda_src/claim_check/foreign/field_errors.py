@@ -1,5 +1,0 @@
-"""See `claim_check.foreign.reading`."""
-
-from claim_check.foreign.reading import as_spelled
-
-__all__ = ["as_spelled"]
