@@ -60,38 +60,27 @@ def test_every_testing_helper_is_documented() -> None:
     assert [name for name in testing.__all__ if f"## testing.{name}\n" not in page] == []
 
 
-def test_arguments_are_listed_with_type_default_and_meaning() -> None:
-    assert "\n| `event_version: int = 1` | The version of your" in (REFERENCE / "library.md").read_text()
-    assert "\n| `max_attempts: int = 5` | How many times a message" in (REFERENCE / "constructs.md").read_text()
-
-
-def test_the_library_reference_includes_more_than_the_first_line_of_a_method_docstring() -> None:
-    page = (REFERENCE / "library.md").read_text()
-    assert "\n- Returns: A copy of the item" in page
-    assert "\nIf an event fails, the others are still published" in page
-
-
 def under(heading: str, page: str) -> str:
     """The text between a heading and the next one."""
     return (REFERENCE / page).read_text(encoding="utf-8").split(f"# {heading}\n")[1].partition("\n#")[0].strip()
 
 
-def test_a_shared_method_is_printed_under_the_class_that_defines_it() -> None:
-    assert under("InMemoryOutbox.stage", "library.md") == "Same as [`Outbox.stage`](#outboxstage)."
-    assert "\n- Raises `AlreadyStaged`: An earlier" in under("Outbox.stage", "library.md")
+def test_the_pipelines_arguments_are_listed_with_type_default_and_meaning() -> None:
+    assert "\n| `max_attempts: int = 5` | How many times a message" in under("ClaimCheckPipeline", "constructs.md")
 
 
-def test_a_shared_argument_keeps_its_type_and_default_and_links_to_its_description() -> None:
-    label = "\n| `log_tracebacks: bool = False` | "
-    assert f"{label}As in [`ClaimCheckPipeline`](#claimcheckpipeline). |" in under("S3Ingest", "constructs.md")
-    assert f"{label}Whether to log" in under("ClaimCheckPipeline", "constructs.md")
+def test_the_index_has_each_signature_with_its_first_sentence() -> None:
+    assert (
+        under("Message.read", "library.md")
+        == "`read(limit=None) -> bytes`: Read the whole payload into memory and verify it."
+    )
+    assert "log_tracebacks=False" in under("S3Ingest", "constructs.md")
 
 
-def test_a_common_option_is_described_once_and_named_under_its_commands() -> None:
-    description = "* `--dry-run / --go`: Preview the changes"
-    assert description in under("Common options", "commands.md")
-    assert (REFERENCE / "commands.md").read_text(encoding="utf-8").count(description) == 1
-    assert re.search(r"\(#common-options\): .*`--dry-run / --go`", under("`claim-check dlq redrive`", "commands.md"))
+def test_the_index_has_each_commands_options_and_source() -> None:
+    redrive = under("`claim-check dlq redrive`", "commands.md")
+    assert "`--dry-run/--go`" in redrive
+    assert "[Source](../../ops/claim_check_ops/cli/dlq" in redrive
 
 
 def test_every_setting_is_documented() -> None:
