@@ -203,7 +203,7 @@ def test_losing_the_connection_of_the_lock_costs_the_message_nothing(database, u
 
 @pytest.mark.usefixtures("one_loss_is_enough")
 def test_a_turn_goes_ahead_if_the_database_denies_the_lock(database, url, monkeypatch):
-    monkeypatch.setattr("claim_check.sql.turn_lock._FIRST_KEY", "no_such_function()")
+    monkeypatch.setattr("claim_check.sql.inbox._FIRST_KEY", "no_such_function()")
     handler = Hanging()
     handler.resumes.set()
     with running(url, handler) as process:

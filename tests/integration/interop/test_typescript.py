@@ -17,7 +17,6 @@ from claim_check.aws import wiring
 from claim_check.messages.envelope_codec import decode
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
-from claim_check.spec import wire_format
 from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.make import make
 from tests.support.pages import DOCS, ROOT
@@ -26,7 +25,7 @@ pytestmark = pytest.mark.integration
 
 BUILT = ROOT / ".build" / "typescript"
 DRIVER = Path(__file__).with_name("typescript_driver.mjs")
-SCHEMA = json.loads((Path(wire_format.__file__).parent / "schema" / "envelope-v1.json").read_text())
+SCHEMA = json.loads((ROOT / "lambda_src" / "claim_check" / "schema" / "envelope-v1.json").read_text())
 VECTORS = json.loads((DOCS / "reference" / "message-vectors.json").read_text())
 EVENT = VECTORS["accepted"][0]["event"]
 EXPECTED = VECTORS["accepted"][0]["expected"]
