@@ -57,7 +57,6 @@ class Pauses:
         return is_paused
 
     def is_overdue(self) -> bool:
-        """Return whether rows were skipped for a pause that has since ended."""
         return self.has_skipped and self._monotonic() >= self._ends_at
 
     def end(self) -> None:

@@ -32,8 +32,6 @@ _FLUSH_SECONDS: Final = 1.5
 
 
 class StreamRelay:
-    """Publishes the outbox rows that a batch of DynamoDB stream records refers to."""
-
     def __init__(self, relay: Relay) -> None:
         self._relay = relay
         self._telemetry = relay.runtime.telemetry

@@ -22,10 +22,6 @@ class DynamoDbCheckpoint:
         self._key = key
 
     def take(self, *, owner: str, now: float, until: float) -> str | None:
-        """Take the lease and return the saved state, or return None if another owner holds the lease.
-
-        The call is safe to repeat.
-        """
         return self._update(
             "SET #owner = :owner, leaseUntil = :until",
             "attribute_not_exists(leaseUntil) OR leaseUntil <= :now OR #owner = :owner",

@@ -73,11 +73,9 @@ class Progress:
         )
 
     def to_json(self) -> str:
-        """Serialize the progress for the checkpoint."""
         return json.dumps(asdict(self), separators=(",", ":"), ensure_ascii=False)
 
     def finish(self, now: float) -> None:
-        """End the current run."""
         self.finished_at = now
         self.last_started_at = self.started_at
         self.previous = self.last

@@ -60,8 +60,6 @@ class Checkpoint(Protocol):
 
 
 class MemoryCheckpoint:
-    """A `Checkpoint` that is kept in memory, so it's lost when the process ends."""
-
     state = ""
 
     def take(self, *, owner: str, now: float, until: float) -> str:  # noqa: ARG002 - see `Checkpoint`
@@ -121,7 +119,6 @@ class Run:
         self._save_at = 0.0
 
     def seconds_left(self) -> float:
-        """Return the seconds until the invocation ends."""
         return self._stop_at - self._runtime.monotonic()
 
     def resume(self, names: Sequence[str]) -> None:
@@ -130,7 +127,6 @@ class Run:
         self._counts_before = dict(self.counts)
 
     def counted(self, name: str) -> int:
-        """Return how much this invocation has added to a counter."""
         return self.counts.get(name, 0) - self._counts_before.get(name, 0)
 
     def done(self, after: str) -> None:

@@ -67,8 +67,6 @@ def reject_retired_variables(variables: Mapping[str, str]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Range:
-    """The inclusive bounds of a numeric setting."""
-
     minimum: float = 0
     maximum: float = float("inf")
 
@@ -143,7 +141,6 @@ def _written(value: object) -> str:
 
 
 def _parsed(kind: Any, text: str, name: str) -> Any:
-    """Parse an environment variable's value as the field's type."""
     base = next((option for option in get_args(kind) if option is not type(None)), kind) if _is_union(kind) else kind
     if get_origin(base) is tuple and get_args(base)[0] is str:
         return tuple(word for part in text.split(",") if (word := part.strip()))
@@ -157,7 +154,6 @@ def _parsed(kind: Any, text: str, name: str) -> Any:
 
 
 def _checked(kind: Any, value: Any, name: str) -> Any:  # noqa: C901, PLR0911 - one rule per type
-    """Convert a string or a JSON value to the field's type."""
     origin, inner = get_origin(kind), get_args(kind)
     if _is_union(kind):
         return (

@@ -56,7 +56,6 @@ _COMMON: Final = {
 
 
 def has_extension(media_type: str) -> bool:
-    """Return whether a common file extension implies this media type."""
     return media_type in _COMMON.values()
 
 

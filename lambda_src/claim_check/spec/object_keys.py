@@ -65,7 +65,6 @@ def object_key(*, tenant_id: str, event_type: str, idempotency_key: str, sha256:
 
 
 def tenant_prefix(tenant_id: str) -> str:
-    """Return the key prefix of all of a tenant's payloads."""
     return f"{PAYLOAD_PREFIX}tenants/{tenant_id}/"
 
 
@@ -79,8 +78,6 @@ _KEY_PATTERN: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class KeyParts:
-    """The fields encoded in a payload's S3 key."""
-
     tenant_id: str
     event_type: str
     id_hash: str

@@ -51,12 +51,10 @@ FORMER_DEAD_LETTER_PREFIX: Final = "park"
 
 
 def current_inbox_item(item: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a DynamoDB inbox item with the current name of its state."""
     return _with_current_state(item, FORMER_INBOX_STATES)
 
 
 def current_outbox_item(item: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a DynamoDB outbox item with the current names of its state and attributes."""
     if item.get("doubtful") or item.get("leftBy"):
         item = {**item, "possiblySent": True}
     return _with_current_state(item, FORMER_OUTBOX_STATES)
@@ -121,7 +119,6 @@ def former_failure_count(item: Mapping[str, Any]) -> int:
 
 
 def checkpoint_text(item: Mapping[str, Any]) -> str:
-    """Return the JSON in a checkpoint's DynamoDB item, or an empty string if nothing was saved."""
     return str(item.get("state") or item.get("checkpoint", ""))
 
 
@@ -136,7 +133,6 @@ def current_checkpoint(stored: Mapping[str, Any], *, scope: str) -> Mapping[str,
 
 
 def current_counts(stored: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a checkpoint's counters as a flat mapping."""
     if "classes" not in stored:
         return stored
     counts = Counter({name: int(stored[name]) for name in _FORMER_COUNTS})

@@ -112,14 +112,12 @@ def plain(value: Any) -> Any:
 
 @cache
 def _kinds(row: type[DataclassInstance]) -> dict[str, type]:
-    """Return the types of a row's numeric and string fields."""
     kinds = {"float": float, "int": int, "str": str}
     annotations = {field.name: str(field.type).removesuffix(" | None") for field in fields(row)}
     return {name: kinds[annotation] for name, annotation in annotations.items() if annotation in kinds}
 
 
 def is_database_url(table: str) -> bool:
-    """Return whether a table setting is a PostgreSQL URL rather than a DynamoDB table name."""
     return "://" in table
 
 
@@ -203,7 +201,6 @@ INBOX_STATES: Final = frozenset(get_args(InboxState))
 
 
 def inbox_key(*, consumer: str, tenant_id: str, idempotency_key: str) -> str:
-    """Return the key of a consumer's inbox row for an event. None of the key's parts can contain ``#``."""
     return inbox_key_of_hash(consumer=consumer, tenant_id=tenant_id, id_hash=id_hash(idempotency_key))
 
 
@@ -221,7 +218,6 @@ def dead_letter_key(sqs_message_id: str) -> str:
 
 
 def dead_letter_keys(sqs_message_id: str) -> list[str]:
-    """Return every form that a `dead_letter_key` can be stored in."""
     return [dead_letter_key(sqs_message_id), former_dead_letter_key(sqs_message_id)]
 
 
@@ -239,7 +235,6 @@ def inbox_open_shard(*, consumer: str, key: str) -> str:
 
 
 def inbox_open_shards(consumer: str) -> list[str]:
-    """Return all of a consumer's partitions in the index of unfinished rows."""
     return [f"{consumer}#{shard}" for shard in range(OPEN_SHARDS)]
 
 
@@ -279,7 +274,6 @@ def outbox_open_shard(key: str) -> str:
 
 
 def outbox_open_shards() -> list[str]:
-    """Return all partitions of the index of unsent rows."""
     return [str(shard) for shard in range(OPEN_SHARDS)]
 
 
@@ -297,7 +291,6 @@ LEDGER_ONLY: Final = "-"
 
 
 def ledger_checkpoint_key(name: str) -> dict[str, str]:
-    """Return the primary key of the item that holds a reconciliation's progress."""
     return {PARTITION_KEY: f"checkpoint#{name}", SORT_KEY: LEDGER_ONLY}
 
 
@@ -307,7 +300,6 @@ def ledger_shard(*, bucket: str, key: str) -> str:
 
 
 def ledger_shards(bucket: str) -> list[str]:
-    """Return all partitions of a bucket's ledger."""
     return [f"{bucket}#{number:02d}" for number in range(LEDGER_SHARDS)]
 
 

@@ -53,7 +53,6 @@ class Interruptions:
             self._first = error
 
     def check(self) -> None:
-        """Raise a `ConsumeError` for the transaction's first conflict or outage, if one was recorded."""
         if self._first is not None:
             raise error_for(self._first) from self._first
         if self.has_given_way:
@@ -83,7 +82,6 @@ class Interruptions:
 
 
 def error_for(cause: psycopg.Error) -> ConsumeError:
-    """Translate a conflict, timeout, or outage into the library's error."""
     if cause.sqlstate in CONFLICTS:
         conflict = Deadlock if isinstance(cause, psycopg.errors.DeadlockDetected) else TransactionConflict
         return conflict(f"PostgreSQL: {code_of(cause)}")

@@ -125,7 +125,6 @@ class Reset:
         self._harmless_texts += 1
 
     def note_statement(self) -> None:
-        """Count an executed statement, whichever cursor runs it."""
         self._executed += 1
 
     @property
@@ -140,7 +139,6 @@ class Reset:
             self._connection.execute(statement)
 
     def note_done(self) -> None:
-        """Record that the database session has been reset, so that `is_due` becomes False."""
         self._executed = 0
 
     def _due(self) -> Sequence[bytes]:

@@ -70,6 +70,5 @@ class TableErrors:
             self._open_to_retry.update(self._errors)
 
     def check(self) -> None:
-        """Raise `CommitFailed` if an error remains."""
         if error := next(iter(self._errors.values()), None):
             raise CommitFailed(_SKIPPED.format(code_of(error).partition(". Fix: ")[0]))

@@ -34,7 +34,6 @@ class DatabaseUrl:
 
 
 def parse_url(url: str) -> DatabaseUrl:
-    """Parse a PostgreSQL URL. Raise `InvalidSetting` if it's malformed."""
     address = _with_libpq_scheme(url.strip())
     address, auth = _take_option(address, "auth")
     address, default_dbname = _take_option(address, "default_dbname")

@@ -38,7 +38,6 @@ def connect(host: str, port: int, *, allow_private: bool, timeout: float) -> soc
 
 
 def is_public(address: str) -> bool:
-    """Return whether an IP address is a public unicast address."""
     parsed = ipaddress.ip_address(address.partition("%")[0])
     parsed = getattr(parsed, "ipv4_mapped", None) or parsed
     if isinstance(parsed, ipaddress.IPv6Address):

@@ -90,7 +90,6 @@ class Breaker:
         return max(1.0, endpoint.open_until - now)
 
     def mark_slow(self) -> None:
-        """Record that the endpoint is slow to respond."""
         self._endpoint = replace(self._endpoint, last_answer=TIMEOUT)
         self._table.mark_slow(self._endpoint)
 

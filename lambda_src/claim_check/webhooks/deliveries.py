@@ -54,7 +54,6 @@ class _AcceptedEvent(Event):
 
 
 def delivery_id(idempotency_key: str, endpoint_id: str) -> str:
-    """Return the ID of the message that delivers an event to one endpoint."""
     return hashlib.sha256(f"{idempotency_key}#{endpoint_id}".encode()).hexdigest()
 
 

@@ -75,7 +75,6 @@ class Endpoint:
             raise InvalidSetting("an endpoint's tenant, ID, and event types must be 1 to 128 letters, digits and . _ -")
 
     def wants(self, event_type: str) -> bool:
-        """Return whether the endpoint subscribes to this event type."""
         return not self.event_types or event_type in self.event_types
 
 

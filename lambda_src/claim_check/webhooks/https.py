@@ -60,7 +60,6 @@ class Answer:
 
     @property
     def accepted(self) -> bool:
-        """Whether the endpoint accepted the event with a 2xx status."""
         return self.status is not None and self.status // 100 == 2  # noqa: PLR2004 - 2xx
 
     @property
@@ -113,7 +112,6 @@ class _Request:
         self._socket: socket.socket | None = None
 
     def send(self, body: bytes, headers: Mapping[str, str], now: float) -> Answer:
-        """Send the request, and read the response's status and headers."""
         headers = {"Content-Type": "application/json", "User-Agent": "claim-check", **headers}
         try:
             host = self._host.encode("idna").decode()
@@ -131,7 +129,6 @@ class _Request:
             return _no_answer(error)
 
     def connect(self) -> socket.socket:
-        """Open the connection, unless the request was aborted."""
         opened = connect(self._host, self._port, allow_private=self._allow_private, timeout=TIMEOUT_SECONDS)
         opened.settimeout(TIMEOUT_SECONDS)
         with self._lock:
@@ -142,7 +139,6 @@ class _Request:
             return opened.dup()  # TLS detaches the socket that it wraps, and abort() needs one
 
     def abort(self) -> None:
-        """End the request, and release its connection."""
         with self._lock:
             self._aborted = True
             if self._socket is not None:

@@ -28,6 +28,5 @@ def signature(secret: str, identity: str, timestamp: int, body: bytes) -> str:
 
 
 def signed_headers(secrets: str, endpoint: Endpoint, identity: str, timestamp: int, body: bytes) -> dict[str, str]:
-    """Return a request's ``webhook-*`` headers, with one signature for each secret."""
     signatures = [signature(secret, identity, timestamp, body) for secret in signing_secrets(secrets, endpoint)]
     return {"webhook-id": identity, "webhook-timestamp": str(timestamp), "webhook-signature": " ".join(signatures)}

@@ -63,7 +63,6 @@ _SECTIONS: Final = {
 
 
 def _adapt(group: Any, command: Any) -> None:
-    """Give a command, and its subcommands, what all commands have in common."""
     pass_down(group, command)
     expand_paths_on_windows(command)
     options = {option: parameter for parameter in command.params for option in parameter.opts}
@@ -76,8 +75,6 @@ def _adapt(group: Any, command: Any) -> None:
 
 
 class _Commands(GlobalOptions, CheckedNames):
-    """The top-level ``claim-check`` group, which arranges its commands into the sections of ``--help``."""
-
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
         for command in self.commands.values():

@@ -161,8 +161,6 @@ Queue = Annotated[_QueueOptions, OptionGroup(_QueueOptions)]
 
 
 class Terminal(Observer):
-    """Shows an operation's warnings and progress on standard error."""
-
     def warn(self, text: str, command: str = "") -> None:
         for line in (text, *wrapped_command(command, indent=2)):
             terminal.warn(line)
@@ -173,7 +171,6 @@ class Terminal(Observer):
 
 @contextmanager
 def _exit_codes() -> Iterator[None]:
-    """Turn errors and signals in a block that reads dead letters into exit codes."""
     with terminal.exit_codes(), exit_on_sigterm():
         try:
             yield
@@ -187,7 +184,6 @@ def _exit_codes() -> Iterator[None]:
 
 @contextmanager
 def _opened(target: Target, queue: _QueueOptions, *, required: bool = True) -> Iterator[DeadLetterQueue]:
-    """Open the dead-letter queue that the options name, for a block with `_exit_codes`."""
     with terminal.exit_codes(), exit_on_sigterm():
         dlq = find_dlq(
             target, queue.dlq_url, queue.archive_bucket, archive=queue.archive, required=required, warn=terminal.warn
@@ -329,7 +325,6 @@ def _listing_parts(found: Listing, *, is_filtered: bool, reveal: bool) -> Iterat
 
 
 def group_lines(document: Document) -> Iterator[str]:
-    """Yield the ``dlq list`` output for the messages that failed with one error, including the commands to run next."""
     yield from wrapped(": ".join(filter(None, (f"{document['messages']:,} {document['reason']}", document["error"]))))
     for line in group_facts(document):
         yield from wrapped(line, indent=4)
@@ -364,7 +359,6 @@ def _load_lines(document: Document) -> Iterator[str]:
 
 
 def messages_table(documents: Sequence[Document]) -> Table:
-    """Return a table with one row for each message."""
     columns = {
         "!ID": "sqsMessageId",
         "event": "messageId",
@@ -392,7 +386,6 @@ def _message_cell(key: str, document: Document) -> object:
 
 
 def _export_lines(message: DeadLetteredMessage, written: Export, folder: Path) -> Iterator[str]:
-    """Yield lines that list the files of an export, and show how to use them."""
     files = ", ".join(filter(None, (MESSAGE_FILE, ENVELOPE_FILE, written.payload_file)))
     if message.known_tenant is not None:
         yield f"Exported {message.event_id or message.id} of tenant {message.known_tenant}."
@@ -646,7 +639,6 @@ def _show_preview(plan: Plan, preview: Preview, *, as_json: bool) -> None:
 
 
 def plan_table(document: Document, verb: Verb = "redrive") -> Table:
-    """Return a table that counts messages by action, queue, and cause, with the first explanation for each row."""
     groups: dict[tuple[str, str | None, str | None, str], list[Document]] = {}
     actions = {"send": verb, "stay": "leave", "done": "delete"}
     for step in document["plan"]:
@@ -663,7 +655,6 @@ def plan_table(document: Document, verb: Verb = "redrive") -> Table:
 
 
 def how_to_start(document: Document, verb: Verb = "redrive") -> str:
-    """Return a dry run's closing line, which says what would happen and how to start it."""
     completed = sum(step["action"] == "done" for step in document["plan"])
     if document["messages"]:
         return f"Nothing was sent. {estimate(document, verb)} To start, add --go."
@@ -673,7 +664,6 @@ def how_to_start(document: Document, verb: Verb = "redrive") -> str:
 
 
 def show_report(report: Report, *, as_json: bool, verb: Verb = "redrive", **document: object) -> None:
-    """Print a redrive's report, and exit with a nonzero code unless it succeeded."""
     stayed = [_stayed_table(report.stayed, verb)] if report.stayed else []
     lines = report_lines(report, verb)
     advice = "To continue, run the same command again."
@@ -695,7 +685,6 @@ def show_report(report: Report, *, as_json: bool, verb: Verb = "redrive", **docu
 
 
 def _stayed_table(stayed: Sequence[Stayed], verb: Verb) -> Table:
-    """Return a table of the messages that weren't sent, with a row for each cause."""
     rows = (
         (entries[0].code, len(entries), entries[0].text, ", ".join(entry.message.id for entry in entries[:3]))
         for entries in by_cause(stayed)
@@ -705,7 +694,6 @@ def _stayed_table(stayed: Sequence[Stayed], verb: Verb) -> Table:
 
 @contextmanager
 def sending_progress(total: int) -> Iterator[OnProgress]:
-    """Show how many of about ``total`` messages have been sent, and what the redrive is waiting for."""
     with terminal.progress(Console(stderr=True), "") as show:
         sent = 0
 

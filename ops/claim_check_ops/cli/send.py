@@ -317,7 +317,6 @@ def _exit_code(sent: Sequence[Sent], *, waited: bool) -> int:
 
 
 def _print(sent: Sent) -> None:
-    """Print a published event's ID to standard output, or its error to standard error."""
     name = sent.file.name
     result = sent.result
     if isinstance(result, Published):
@@ -374,7 +373,6 @@ class SendProgress:
             self._update(step)
 
     def finished(self, index: int) -> None:
-        """Mark a file as finished, regardless of how much of it was read."""
         with self._lock:
             for step, done in self._done.items():
                 done[index] = self._sizes.setdefault(index, 0)
@@ -391,7 +389,6 @@ class SendProgress:
 
 @contextmanager
 def _send_progress(console: Console, files: Sequence[File]) -> Iterator[SendProgress]:
-    """Show a progress bar for the duration of the block, if the console is a terminal."""
     columns = (TextColumn("{task.description:>6}"), BarColumn(), DownloadColumn(), TransferSpeedColumn())
     progress = Progress(*columns, TimeRemainingColumn(), console=console)
     with ProgressLine(console, progress) as display:

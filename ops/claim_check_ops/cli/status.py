@@ -124,7 +124,6 @@ def _watch(refresh: Callable[[], State]) -> State:
 
 
 def _lines(result: Status, *, is_limited: bool = False) -> Iterator[str]:
-    """Yield the status as lines of text: the headline, the account and Region, and each component with its findings."""
     yield from wrapped(result.headline)
     yield from wrapped(f"account {result.account}, {result.region}, {result.at}")
     if is_limited:

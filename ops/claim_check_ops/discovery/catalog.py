@@ -64,7 +64,6 @@ class Target:
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing was named."""
         return self.name is None and self.function is None
 
     @property
@@ -97,7 +96,6 @@ class Catalog:
     environment: Mapping[str, str]
 
     def one(self, kind: type[_Component], target: Target = UNNAMED) -> _Component:
-        """Return the only component of a kind that matches."""
         return only(self.matching(kind, target))
 
     def matching(self, kind: type[_Component], target: Target = UNNAMED) -> list[_Component]:
@@ -164,8 +162,6 @@ class Catalog:
             raise no_consumer from None
 
     def consumers_of(self, queue_url: str) -> list[Consumer]:
-        """Return the consumers that read a queue, if any."""
-
         def reads_queue(variables: Mapping[str, str], name: str | None) -> bool:
             return Consumer.describes(variables) and name in {None, variables[ConsumerSettings.variable("queue_url")]}
 
@@ -201,7 +197,6 @@ class Catalog:
         return next(iter(options))
 
     def archive_bucket(self, dlq_url: str, target: Target = UNNAMED) -> str | None:
-        """Return the bucket that the target's dead-letter queue is archived to, or None if it has no archive."""
         bucket = self._monitor_variables(dlq_url, target).get(_ARCHIVE_BUCKET)
         if not bucket and _monitors(self.inventory.already_read(), dlq_url):  # reading it would need more permissions
             self.inventory.report_left_out(
@@ -259,7 +254,6 @@ class Catalog:
 
 
 def only(matches: Sequence[_Component], *, remark: str = "") -> _Component:
-    """Return the only component in a list that isn't empty, or raise an error that lists the choices."""
     first, *others = matches
     if others:
         raise DeploymentNotFound(
@@ -270,7 +264,6 @@ def only(matches: Sequence[_Component], *, remark: str = "") -> _Component:
 
 
 def _databases_in(variables: Mapping[str, str], name: str | None) -> dict[str, str | None]:
-    """Map the URL of each database that has an inbox or outbox of this name to its component's service name."""
     databases = {}
     for settings, *fields in ((ConsumerSettings, "inbox_table", "consumer"), (RelaySettings, "table", "name")):
         table, short_name, service = (variables.get(settings.variable(field)) for field in (*fields, "service"))
@@ -280,7 +273,6 @@ def _databases_in(variables: Mapping[str, str], name: str | None) -> dict[str, s
 
 
 def _monitors(functions: Iterable[DeployedFunction], dlq_url: str) -> dict[str, Mapping[str, str]]:
-    """Map each bucket that a dead-letter queue is archived to, to the variables of its monitor."""
     return {
         bucket: one.variables
         for one in functions

@@ -59,7 +59,6 @@ class Component(Generic[_Settings]):
 
     @classmethod
     def describes(cls, variables: Mapping[str, str], name: str | None = None) -> bool:
-        """Return whether the variables belong to a component of this kind that has this name, or any name if None."""
         required = [variables.get(cls.settings_class.variable(field)) for field in cls.required]
         return None not in required and name in {None, required[0], cls._service(variables), variables.get(cls.alias)}
 
@@ -82,7 +81,6 @@ class Component(Generic[_Settings]):
 
     @property
     def function(self) -> DeployedFunction:
-        """The function that the settings are read from."""
         return max(self.functions, key=lambda one: self.settings_class.variable(self.fullest) in one.variables)
 
     @cached_property
@@ -127,8 +125,6 @@ class Component(Generic[_Settings]):
 
 
 class Consumer(Component[ConsumerSettings]):
-    """A pipeline's consumer."""
-
     noun = "consumer"
     option = "--consumer"
     settings_class = ConsumerSettings
@@ -185,8 +181,6 @@ class LedgerReconciler(Ledger):
 
 
 class Outbox(Component[RelaySettings]):
-    """An outbox's relay and sweep."""
-
     noun = "outbox"
     option = "--outbox"
     settings_class = RelaySettings
@@ -200,8 +194,6 @@ class Outbox(Component[RelaySettings]):
 
 
 class Archive(Component[DeadLetterSettings]):
-    """A `DlqMonitor` that archives a dead-letter queue."""
-
     noun = "archive"
     option = "--consumer"
     settings_class = DeadLetterSettings
@@ -209,8 +201,6 @@ class Archive(Component[DeadLetterSettings]):
 
 
 class Reconciler(Component[ReconcilerSettings]):
-    """A `Reconciler` of a payload bucket."""
-
     noun = "reconciler"
     option = "--reconciler"
     settings_class = ReconcilerSettings
@@ -224,8 +214,6 @@ class Reconciler(Component[ReconcilerSettings]):
 
 
 class Webhooks(Component[WebhookSettings]):
-    """A consumer that delivers webhooks."""
-
     noun = "webhook consumer"
     option = "--consumer"
     settings_class = WebhookSettings

@@ -175,7 +175,6 @@ class StartCheck:
 
 
 def _logged(function: DeployedFunction, *, since: float) -> list[dict[str, Any]]:
-    """Return the errors and initialization reports from a function's JSON logs."""
     pages = (
         aws.client("logs")
         .get_paginator("filter_log_events")
@@ -209,7 +208,6 @@ def _is_of_start(error: Mapping[str, Any]) -> bool:
 
 
 def _reason(error: Mapping[str, Any]) -> str:
-    """Format an error, with the file and line of the innermost module-level statement in its stack trace."""
     reason = f"{error.get('errorType')}: {error.get('errorMessage')}"
     places = _MODULE_FRAME.findall("".join(error.get("stackTrace") or ()))
     return f"{reason} ({':'.join(places[-1])})" if places else reason

@@ -88,7 +88,6 @@ def _package_files(package: str) -> dict[str, bytes]:
 
 
 def _record(files: Mapping[str, bytes], own_name: str) -> bytes:
-    """Build the wheel's RECORD file, which lists each file with its hash and size."""
     text = io.StringIO()
     writer = csv.writer(text, lineterminator="\n")
     for name, content in files.items():

@@ -32,7 +32,6 @@ MEANINGS: Final[Mapping[Decided, str]] = {
 
 
 def open_outbox(settings: RelaySettings) -> FailedRows:
-    """Return an outbox's unsent rows."""
     return FailedRows(wiring.outbox_table(settings.table), S3ObjectStore(shared().s3), settings)
 
 
@@ -47,7 +46,6 @@ def retry(failed: FailedRows, keys: Sequence[str] | None) -> dict[str, Decided]:
 
 
 def discard(failed: FailedRows, keys: Sequence[str]) -> dict[str, Decided]:
-    """Discard failed rows, so that their groups continue."""
     return {key: failed.discard(key) for key in dict.fromkeys(keys)}
 
 

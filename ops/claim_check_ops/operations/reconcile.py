@@ -264,7 +264,6 @@ class CheckpointFile(MemoryCheckpoint):
             )
 
     def save(self, state: str, *, owner: str, until: float) -> bool:
-        """Save the checkpoint by replacing the file atomically."""
         temporary = self._path.with_name(f".{self._path.name}.{secrets.token_hex(4)}")
         try:
             descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)

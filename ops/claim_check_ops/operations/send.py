@@ -116,7 +116,6 @@ def _with_own_advice(result: Published | Unpublished) -> Published | Unpublished
 
 
 def batches(files: Sequence[File]) -> Iterator[list[File]]:
-    """Group the files that are published together."""
     for small, group in groupby(files, key=lambda file: file.size is not None and file.size <= BATCHED_BYTES):
         if small:
             yield list(group)

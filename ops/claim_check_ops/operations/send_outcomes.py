@@ -213,13 +213,11 @@ def _ended_attempts(state: EventState) -> int:
 
 
 def state_text(state: EventState) -> str:
-    """Format a state for a line of output, such as ``dead-lettered (EmptyFile)``."""
     text = f"{state.status} ({state.code})" if state.code else state.status
     return f"{text}, {counted(state.items, 'item')} committed" if state.items else text
 
 
 def state_document(state: EventState | None) -> dict[str, Any] | None:
-    """Return a state as a JSON document, or None if the state is unknown."""
     if state is None:
         return None
     return {

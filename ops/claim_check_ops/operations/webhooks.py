@@ -25,7 +25,6 @@ _ALL_TYPES: Final = "*"
 
 
 def list_endpoints(webhooks: Webhooks, *, failing: bool) -> list[dict[str, Any]]:
-    """Describe every endpoint, or only those that seem to be down."""
     return [_document(endpoint) for endpoint in _endpoints(webhooks).every(failures=int(failing))]
 
 
@@ -61,7 +60,6 @@ def add_endpoint(
 
 
 def remove_endpoint(webhooks: Webhooks, tenant: str, endpoint_id: str) -> bool:
-    """Remove an endpoint, and return whether it existed."""
     _check_tenant(tenant)
     return _endpoints(webhooks).remove(tenant, endpoint_id)
 

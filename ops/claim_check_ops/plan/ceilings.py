@@ -41,7 +41,6 @@ _RECONCILED_PER_DAY: Final = 29_000_000
 
 
 def warnings(work: Workload) -> list[str]:
-    """Return a warning for each ceiling that a workload exceeds, with what to do about it."""
     return [
         f"Warning: {text}" for check in (_dynamodb, _sqs, _fifo_backlog, _reconciler, _stack) for text in check(work)
     ]
@@ -121,6 +120,5 @@ def _outbox_units(payload_bytes: float) -> int:
 
 
 def _rounded(number: float) -> str:
-    """Format a number with two significant digits."""
     significant = float(f"{number:.2g}")
     return f"{significant:,.0f}"

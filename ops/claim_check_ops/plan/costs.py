@@ -37,7 +37,6 @@ def costs(work: Workload) -> dict[str, float]:
 
 
 def gb_months(size: float, days: float) -> float:
-    """Return the billed GB-months for storing ``size`` bytes for ``days`` days."""
     return size / GIB * days * DAY_SECONDS / MONTH_SECONDS
 
 

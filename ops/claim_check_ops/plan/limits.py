@@ -32,7 +32,6 @@ def limits(work: Workload) -> list[Limit]:
 
 
 def concurrency_setting(invocations: int) -> str:
-    """Return the advice that allows this many concurrent invocations."""
     return f"set max_concurrency={invocations}" if invocations <= MOST_CONCURRENCY else "set provisioned_pollers"
 
 

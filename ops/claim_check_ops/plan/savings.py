@@ -29,7 +29,6 @@ class Saving:
 
 
 def savings(work: Workload) -> list[Saving]:
-    """Return the changes that save at least 1% of the cost, largest first."""
     total = sum(costs(work).values())
     found = [Saving(change, condition, total - sum(costs(then).values())) for change, condition, then in _changes(work)]
     worthwhile = [saving for saving in found if saving.usd >= _LEAST_SHARE * total]

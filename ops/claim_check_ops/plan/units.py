@@ -22,7 +22,6 @@ _CALLS_AFTER_RECEIVE: Final = 2
 
 
 def puts(work: Workload) -> float:
-    """Return the number of S3 upload requests per message, including those of multipart uploads."""
     size = math.ceil(work.object_bytes)
     if size <= DEFAULT_MULTIPART_THRESHOLD_BYTES:
         return work.in_s3
@@ -30,7 +29,6 @@ def puts(work: Workload) -> float:
 
 
 def sends(work: Workload) -> float:
-    """Return the number of billed SQS or SNS send requests per message."""
     return _billed_requests(work, work.publish_batch)
 
 
@@ -48,7 +46,6 @@ def gets(work: Workload) -> float:
 
 
 def queue_requests(work: Workload) -> float:
-    """Return the number of billed SQS requests to receive and delete a message."""
     return _billed_requests(work, work.batch) + _CALLS_AFTER_RECEIVE / work.batch
 
 
@@ -65,13 +62,11 @@ def writes(work: Workload) -> float:
 
 
 def row_bytes(work: Workload) -> float:
-    """Return the average size of a completed inbox row."""
     claim_row = assumed.CLAIM_ROW_BYTES + (assumed.KEPT_ENVELOPE_BYTES if work.keep_messages else 0)
     return work.in_s3 * claim_row + work.inline * _inline_row_bytes(work)
 
 
 def traces(work: Workload) -> float:
-    """Return the number of X-Ray traces per message."""
     if not work.tracing:
         return 0
     invocations = work.rate / work.batch

@@ -9,12 +9,10 @@ from claim_check_ops.plan import assumptions as assumed
 
 
 def inline_message_bytes(payload: float) -> float:
-    """Return the size of a message that has ``payload`` bytes of JSON inline."""
     return assumed.INLINE_MESSAGE_BYTES + payload * assumed.JSON_ESCAPING
 
 
 def fits_inline(payload: float) -> bool:
-    """Return whether a JSON payload of this size is sent inline rather than stored in S3."""
     return inline_message_bytes(payload) + DEFAULT_RESERVE_BYTES <= DEFAULT_INLINE_LIMIT_BYTES
 
 
@@ -47,7 +45,6 @@ class Workload:
 
     @property
     def in_s3(self) -> float:
-        """The fraction of messages whose payload is in S3."""
         return 1 - self.inline
 
     @property
@@ -57,12 +54,10 @@ class Workload:
 
     @property
     def object_bytes(self) -> float:
-        """The size of a payload in S3, after compression."""
         return self.payload / self.compression_ratio
 
     @property
     def message_bytes(self) -> float:
-        """The average size of an SQS message."""
         return self.inline * inline_message_bytes(self.inline_bytes) + self.in_s3 * assumed.CLAIM_MESSAGE_BYTES
 
     @property

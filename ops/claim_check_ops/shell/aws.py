@@ -32,7 +32,6 @@ _ACCESS_KEY: Final = re.compile(r"\bA[KS]IA[A-Z0-9]{16}\b")
 
 
 def client(service: str) -> Any:
-    """Return the shared boto3 client for a service, using this process's credentials and Region."""
     return shared().client(service)
 
 
@@ -103,12 +102,10 @@ def explained(error: BaseException) -> str:
 
 
 def listed(service: Any, operation: str, field: str, **request: object) -> list[Any]:
-    """Call a paginated operation, and return the items under ``field`` from all pages."""
     return [item for page in service.get_paginator(operation).paginate(**request) for item in page.get(field, [])]
 
 
 def event_source_mappings(lambda_: Any) -> list[Any]:
-    """Return all event source mappings in the current account and Region."""
     return listed(lambda_, "list_event_source_mappings", "EventSourceMappings")
 
 
@@ -141,7 +138,6 @@ class Queue:
 
     @property
     def total(self) -> int:
-        """The number of visible, in-flight, and delayed messages."""
         return self.visible + self.in_flight + self.delayed
 
 
@@ -162,7 +158,6 @@ def find_queue(sqs: SQSClient, name: str) -> Queue | None:
 
 
 def get_queue(sqs: SQSClient, url: str) -> Queue:
-    """Look up a queue by URL. Raises the same errors as `find_queue`."""
     try:
         answer = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])
     except (ClientError, BotoCoreError) as error:

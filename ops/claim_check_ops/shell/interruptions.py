@@ -27,7 +27,6 @@ ADVICE: Final = {
 
 
 def interruption_text(command: str) -> str:
-    """Say that the running command, such as ``outbox retry``, was interrupted, and what to do."""
     if running_command().options.get("--dry-run"):
         return "Interrupted. The preview is incomplete, and nothing was changed."
     return f"Interrupted. {ADVICE.get(command, '')}".strip()

@@ -26,7 +26,6 @@ _open_lines: Final[list[ProgressLine]] = []
 
 
 def can_animate(console: Console) -> bool:
-    """Return whether a `ProgressLine` is visible on this console."""
     return console.is_terminal and console.is_interactive and not console.legacy_windows
 
 

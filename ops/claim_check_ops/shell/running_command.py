@@ -39,7 +39,6 @@ def running_command() -> RunningCommand:
 
 @contextmanager
 def running(command: RunningCommand) -> Iterator[None]:
-    """Make `running_command` return ``command`` inside a ``with`` block."""
     _running.append(command)
     try:
         yield

@@ -87,7 +87,6 @@ def _terminate_or_kill(process: BaseProcess) -> None:
 
 
 def _existing_signals(*names: str) -> list[int]:
-    """Return the named signals that exist on this platform. Windows lacks SIGHUP, and only Windows has SIGBREAK."""
     return [getattr(signal, name) for name in names if hasattr(signal, name)]
 
 

@@ -23,7 +23,6 @@ _QUOTED: Final = re.compile(r""""[^"]*"|'[^']*'""")
 
 
 def camel_case(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert a mapping's keys from snake_case to camelCase, for JSON output."""
     return {name[0] + name.title().replace("_", "")[1:]: value for name, value in values.items()}
 
 
@@ -51,7 +50,6 @@ def format_duration(seconds: float) -> str:
 
 
 def _three_digits(number: float) -> str:
-    """Format a number to three significant digits, without an exponent."""
     return f"{Decimal(f'{round(number, 6):.3g}'):f}"
 
 
@@ -96,7 +94,6 @@ def operator() -> str:
 
 
 def format_size(size: float) -> str:
-    """Format a number of bytes as, for example, ``512 bytes`` or ``1.5 MB``."""
     for power, unit in zip(range(5, 0, -1), ("PB", "TB", "GB", "MB", "kB"), strict=True):
         if size >= 1000**power:
             return f"{size / 1000**power:,.1f} {unit}"
@@ -104,7 +101,6 @@ def format_size(size: float) -> str:
 
 
 def without_fix(text: str | None) -> str:
-    """Return what an error message says went wrong, without the advice that follows "Fix:"."""
     return (text or "").partition(" Fix: ")[0].removesuffix(".")
 
 

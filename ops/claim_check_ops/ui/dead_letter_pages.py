@@ -58,7 +58,6 @@ def dead_letters() -> Response | str:
 
 
 def preview() -> str:
-    """Render a dry run, like ``claim-check dlq redrive`` without ``--go``."""
     dlq = open_dlq()
     options = _options()
     shown = plan_redrive(dlq, options).preview()
@@ -102,7 +101,6 @@ def redrive() -> Response:
 
 
 def progress() -> str:
-    """Render the progress of a redrive that this console started."""
     redrive = receiver().redrives.get(required("run")) or abort(HTTPStatus.NOT_FOUND)
     running = redrive.is_alive()  # before the report is read, as it may end in between
     stayed = [one for one in redrive.report.stayed if one.code != CAME_BACK] if redrive.report else []
@@ -112,7 +110,6 @@ def progress() -> str:
 
 
 def stop() -> Response | str:
-    """Stop a redrive, like ``claim-check dlq stop``."""
     if own := receiver().redrives.get(request.args.get("run", "")):
         own.stop()
         return redirect(link("progress", run=own.name), HTTPStatus.SEE_OTHER)

@@ -54,7 +54,6 @@ def for_clipboard(command: str) -> Markup:
 
 
 def number(value: float) -> str:
-    """Format a number with thousands separators and at most one format_size place."""
     return f"{value:,.1f}".removesuffix(".0")
 
 

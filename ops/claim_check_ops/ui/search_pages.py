@@ -37,7 +37,6 @@ class _Search:
 
 
 def search() -> Response | str:
-    """Run a search like ``claim-check find``, or render a cached result."""
     typed = {name: request.args.get(name, "") for name in ("id", "tenant", "since", "before")}
     criteria = {name: value if name == "id" else value.strip() for name, value in typed.items() if value.strip()}
     searches = remembered("searches", lambda: deque[_Search](maxlen=_KEPT_SEARCHES))  # paging must not scan again

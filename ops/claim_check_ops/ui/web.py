@@ -46,7 +46,6 @@ def optional(name: str) -> str | None:
 
 
 def required(name: str, *, label: str | None = None) -> str:
-    """Return a query or form parameter. Raise `InvalidSetting` if it's missing or blank."""
     return _filled(label or name, request.values.get(name, ""))
 
 

@@ -128,7 +128,6 @@ def _apply(connection: Connection, versions: Mapping[int, Sequence[str]], *, dsq
 
 
 def _added_indexes(texts: Sequence[str]) -> dict[str, str]:
-    """Return the definitions of the indexes that a version adds to existing tables, by index name."""
     return dict(_INDEX_IN_BLOCK.findall("".join(_BLOCK.findall("\n".join(texts)))))
 
 

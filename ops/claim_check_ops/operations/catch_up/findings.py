@@ -105,7 +105,6 @@ class Findings:
         """Whether an unfinished file is in a location where another upload would be a new event."""
 
     def add(self, file: File) -> None:
-        """Count a file, and give any warning about it immediately."""
         run = self._run
         self._expiring += file.is_expiring
         if not file.is_counted:
@@ -123,7 +122,6 @@ class Findings:
 
     @property
     def has_work(self) -> bool:
-        """Whether --go has anything to do."""
         return bool(self.counts["missed"] or self._expiring)
 
     def warn(self, warning: str) -> None:
@@ -133,13 +131,11 @@ class Findings:
             self._run.on_warning(warning)
 
     def document(self) -> dict[str, object]:
-        """Return the fields for the ``--json`` output."""
         warnings = [*self._warnings, *self._about_forgotten()]
         since = iso(self._run.remembered_since())
         return {**self.counts, "expiring": self._expiring, "warnings": warnings, "rememberedSince": since}
 
     def sentences(self, *, dry_run: bool) -> Iterator[str]:
-        """Yield a paragraph for each kind of finding."""
         counts = self.counts
         total = sum(counts.values())
         others = total - counts["loaded"] - counts["missed"]

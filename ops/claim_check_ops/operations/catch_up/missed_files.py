@@ -113,7 +113,6 @@ class File:
 
     @property
     def claim(self) -> PinnedClaim:
-        """The claim that points to this version of the object."""
         return self.known.claim
 
     @property
@@ -123,8 +122,6 @@ class File:
 
 
 class _VersionsOfKey:
-    """Tracks the versions of the current key in an S3 listing, which returns them from newest to oldest."""
-
     def __init__(self) -> None:
         self._key: str | None = None
         self._has_committed: dict[str, bool] = {}
@@ -140,8 +137,6 @@ class _VersionsOfKey:
 
 
 class _Replacements:
-    """Works out when each version stopped being current, across the pages of an S3 listing."""
-
     def __init__(self) -> None:
         self._previous: Mapping[str, Any] | None = None
 

@@ -35,8 +35,6 @@ class Stopped(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A running redrive, as its tag describes it."""
-
     run: str
     operator: str
     sent: int
@@ -50,7 +48,6 @@ def running(sqs: SQSClient, url: str, *, now: float) -> list[Running]:
 
 
 def stop_all(dlq: DeadLetterQueue) -> list[Running]:
-    """Ask every running redrive of a dead-letter queue to stop, and return those redrives."""
     redrives = running(dlq.sqs, dlq.url, now=dlq.runtime.now())
     if redrives:
         dlq.sqs.tag_queue(QueueUrl=dlq.url, Tags={f"{_PREFIX}{redrive.run}{_STOP}": operator() for redrive in redrives})

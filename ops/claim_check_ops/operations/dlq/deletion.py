@@ -60,7 +60,6 @@ class Deleted(NamedTuple):
 
     @property
     def succeeded(self) -> bool:
-        """Whether no selected message can be left."""
         if self.unmatched_ids or self.deletion.refused or self.deletion.inbox_failure:
             return False
         named = set(self.deletion.selection.ids)
@@ -154,7 +153,6 @@ class Deletion:
         return replace(message, row=self._rows_as_found.get(message.row.key, message.row))
 
     def visit(self, source: Source, messages: Sequence[DeadLetteredMessage]) -> None:
-        """Back up and then delete the messages in this batch that match the operator's filters."""
         messages = [message for message in messages if self.selection.matches(self.as_found(message), now=self.now)]
         selected = [message.delivery for message in messages]
         readable = [
@@ -250,7 +248,6 @@ def row_predates_redrive(message: DeadLetteredMessage) -> bool:
 
 
 def _event_warnings(dlq: DeadLetterQueue, selected: Sequence[DeadLetteredMessage], *, deleted: bool) -> Iterator[str]:
-    """Yield warnings about any partial loads and reruns among the selected messages."""
     given_up = [message for message in selected if not (message.is_conflict and is_by_name(dlq.settings, message))]
     by_name = all(is_by_name(dlq.settings, message) for message in given_up)
     own = {message.inbox_key for message in selected if not message.is_conflict}  # a conflict has another's row
@@ -266,7 +263,6 @@ def _event_warnings(dlq: DeadLetterQueue, selected: Sequence[DeadLetteredMessage
 
 
 def inbox_warning(deletion: Deletion) -> str:
-    """Return a warning if the inbox couldn't be updated, and otherwise an empty string."""
     cause = deletion.inbox_failure or deletion.inbox_denial
     if cause is None:
         return ""

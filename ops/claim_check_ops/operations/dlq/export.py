@@ -104,7 +104,6 @@ def find_message(dlq: DeadLetterQueue, identity: str) -> tuple[Sample, DeadLette
 
 
 def _kept_in_inbox(dlq: DeadLetterQueue, identity: str) -> list[DeadLetteredMessage]:
-    """Return the inbox's copies of the blocking, skipped, or dead-lettered messages that have this ID."""
     settings = dlq.settings
     blocks = settings.dlq_url is None
     rows = find(dlq.inbox, identity, consumer=settings.consumer, tenant=None)

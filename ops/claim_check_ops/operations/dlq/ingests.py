@@ -44,7 +44,6 @@ class DeadLetteredNotification(DeadLetteredMessage):
 
     @property
     def payload_bytes(self) -> int:
-        """The total size of the objects, as reported by the notification."""
         return sum(event.size or 0 for event in self.events)
 
 
@@ -73,7 +72,6 @@ class NotificationInspector:
         return PayloadCheck(state="archived" if any(map(self._needs_restore, events)) else "-")
 
     def _needs_restore(self, event: ObjectEvent) -> bool:
-        """Return whether an event is about content that the ingest can't read, because it's archived."""
         if self._objects is None or self._settings.payload_access == "none":
             return False
         try:
@@ -112,7 +110,6 @@ class NoRows:
 
 
 def queue_settings(ingest: IngestSettings) -> ConsumerSettings:
-    """Convert an ingest's settings to the consumer settings that the ``dlq`` commands expect."""
     return ConsumerSettings(
         consumer=ingest.name,
         service=ingest.service,

@@ -126,7 +126,6 @@ class ConsumerListing(NamedTuple):
 
 
 def several_consumers() -> list[Consumer]:
-    """Return all consumers in the order of their names, if there is more than one."""
     try:
         consumers = discover().matching(Consumer)
     except NoDeployment:  # there may be an ingest
@@ -223,7 +222,6 @@ class Groups:
 
     @property
     def has_files(self) -> bool:
-        """Whether any message refers to an S3 object whose name ``--reveal`` can show, such as an uploaded file."""
         return any(group.files for group in self._groups.values())
 
     def add(self, message: DeadLetteredMessage) -> None:
@@ -257,7 +255,6 @@ class Groups:
         return _earliest(*(deadline for deadline in deadlines if deadline and deadline > now))
 
     def documents(self, command: Callable[..., str], filters: Sequence[str] = ()) -> Iterator[Document]:
-        """Yield a JSON document for each group, largest first. ``filters`` are added to its suggested redrive."""
         for group in sorted(self._groups.values(), key=_Group.rank):
             planned = self.planner.plan(group.unfinished_examples or group.examples)
             deadline = self._next_deadline(group.deadline, *(step.deadline for step in planned))
@@ -335,7 +332,6 @@ def _about_uploads(planned: Sequence[Planned]) -> list[str]:
 
 
 def suggests_replace(step: Planned) -> bool:
-    """Return whether ``dlq replace`` may help, because the file may be faulty or has gone missing."""
     message = step.message
     is_lost = step.code == ErrorCode.MISSING_PAYLOAD and message.claim is not None and message.origin == "own"
     return not step.is_about_uploads and (is_lost or may_need_another_file(message))
@@ -349,7 +345,6 @@ def _can_be_sent_back(planned: Sequence[Planned]) -> str:
 
 
 def load_advice(step: Planned, *, by_name: bool) -> str:
-    """Return advice on how to continue a partial load, or an empty string if the plan already gives some."""
     if step.is_about_uploads:
         return ""
     return UPLOAD_AGAIN if by_name else LOADED_TWICE
@@ -371,12 +366,10 @@ def _with_checked_payloads(
 
 
 def file_is_at_fault(document: Document) -> bool:
-    """Return whether a group's messages need corrected files rather than a redrive."""
     return bool(document["invalidPayload"] and document["replace"])
 
 
 def group_facts(document: Document) -> Iterator[str]:
-    """Yield lines that say when a group's messages failed, for which tenants, and whether they can be redriven."""
     names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > NAMES_SHOWN else "")
     times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
     yield times if names == "-" else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"

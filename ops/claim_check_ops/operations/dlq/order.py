@@ -34,7 +34,6 @@ def with_waiting_groups(planned: Iterable[Planned], *, fifo: bool) -> list[Plann
 
 
 def can_lose_order(dlq: DeadLetterQueue) -> bool:
-    """Return whether events can overtake a failed one of their FIFO group. Without a DLQ, it blocks the group."""
     return is_fifo(dlq.url) and not dlq.is_missing
 
 
@@ -70,7 +69,6 @@ class Place(NamedTuple):
 
     @classmethod
     def of_row(cls, row: InboxRow, *, retry_for: float | None) -> Place:
-        """Return the place of a dead-lettered event whose message wasn't read."""
         seen = 0.0 if row.redriven and retry_for else row.first_seen_at
         return cls(row.key, row.key, row.group_id, seen, is_displaced=True, is_obsolete=False)
 
@@ -155,7 +153,6 @@ def how_to_keep_order(step: Planned, dlq: DeadLetterQueue, *, with_go: bool) -> 
 
 
 def order_warning(ahead: Sequence[str]) -> str:
-    """Return a warning about the messages that `out_of_order` found, or an empty string if there are none."""
     if not ahead:
         return ""
     return (
@@ -167,7 +164,6 @@ def order_warning(ahead: Sequence[str]) -> str:
 
 
 def overwrite_warning(dlq: DeadLetterQueue, planned: Iterable[Planned]) -> str:
-    """Return a warning that FIFO messages don't get their places back, or an empty string if the plan sends none."""
     queues = (step.destination for step in planned if step.action == "send")
     if dlq.ingest is None and any(queue and queue.fifo for queue in queues):  # an ingest ignores outdated notifications
         return "Each message joins the end of its FIFO group, so it can overwrite what later events have written."

@@ -27,7 +27,6 @@ class Limit:
         return max(1, math.floor(min(SQS_MAX_BATCH_ENTRIES, self.rate * BURST_SECONDS)))
 
     def seconds(self, *, messages: int, payload_bytes: int) -> float:
-        """Return the minimum time that sending this many messages and bytes takes."""
         by_bytes = 0.0 if self.bytes_per_second is None else payload_bytes / self.bytes_per_second
         return max(messages / self.rate, by_bytes)
 
@@ -40,7 +39,6 @@ class Pace:
         self._next_at = float("-inf")
 
     def wait(self, now: float) -> float:
-        """Return the number of seconds to wait before the next call."""
         return max(0.0, self._next_at - now)
 
     def take(self, *, messages: int, payload_bytes: int, now: float) -> None:

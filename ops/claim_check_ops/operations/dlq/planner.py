@@ -88,8 +88,6 @@ _TEMPORARY: Final = frozenset({ErrorCode.ACCESS_DENIED, ErrorCode.UNAVAILABLE, R
 
 @dataclass(frozen=True, slots=True)
 class Planned:
-    """A message, together with the action that a redrive plans for it and the reason."""
-
     message: DeadLetteredMessage
     action: Action
     destination: Queue | None = None
@@ -106,7 +104,6 @@ class Planned:
 
     @property
     def why_it_stays(self) -> str:
-        """A sentence that explains why the message stays in the dead-letter queue."""
         return f"{'A redrive holds it back' if self.must_be_named else 'It cannot be redriven'}: {self.text}."
 
     @property
@@ -126,8 +123,6 @@ class Planned:
 
 
 class RedrivePlanner:
-    """Decides whether a redrive should resend each dead-lettered message, and to which queue."""
-
     def __init__(self, dlq: DeadLetterQueue, *, to: str | None = None, named_ids: Collection[str] = ()) -> None:
         """Send to each message's source queue, or to the one named ``to``. ``named_ids`` come from ``--id``."""
         self._dlq = dlq
@@ -169,7 +164,6 @@ class RedrivePlanner:
         return destination is not None and destination.name == queue_name(self._dlq.settings.queue_url)
 
     def _with_other_uploads(self, step: Planned) -> Planned:
-        """Reconsider whether to redrive an uploaded file's message, given any other uploads to the same S3 key."""
         verdict = (
             None if step.action == "done" or step.message.replaced else uploads.verdict_on(self._dlq, step.message)
         )
@@ -262,7 +256,6 @@ class RedrivePlanner:
     def _problem(
         self, message: DeadLetteredMessage, payload: PayloadCheck, destination: Queue | None
     ) -> tuple[str, str] | None:
-        """Return the code and the explanation of why a message can't be sent, or None if it can."""
         if message.is_conflict and not uploads.may_take_over(self._dlq.settings, message):
             text = "a different event has the same idempotency key, so the consumer would dead-letter it again"
             if message.row is not None and not message.row.is_completed:
@@ -330,13 +323,11 @@ class RedrivePlanner:
 
 
 def why_obsolete(message: DeadLetteredMessage) -> str | None:
-    """Return the code with which a redrive would delete a message unsent, if its inbox row alone decides that."""
     step = _settled_by_inbox(message, None)
     return step.code if step is not None and step.action == "done" else None
 
 
 def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -> Planned | None:
-    """Return the plan for a message if the inbox shows that its event is completed or its payload was replaced."""
     row = message.row
     if row is None or message.origin != "own":
         return None

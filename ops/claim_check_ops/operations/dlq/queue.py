@@ -174,7 +174,6 @@ class Sample:
 
     @property
     def unseen(self) -> int:
-        """The approximate number of messages that weren't read."""
         missing = sum(self.totals.values()) - (self.received - self.arrived)
         return max(int(self.at_limit), missing, self.backlog.missed)
 
@@ -221,7 +220,6 @@ class DeadLetterQueue:
         archive_bucket: str | None = None,
         clients: Clients | None = None,
     ) -> Self:
-        """Connect to a consumer's dead-letter queue on AWS."""
         url = url or settings.dlq_url
         if url is None:
             raise InvalidSetting(
@@ -280,7 +278,6 @@ class DeadLetterQueue:
             self.archive.on_read = on_read
 
     def describe(self) -> Queue:
-        """Fetch the queue's ARN, retention, and approximate number of messages."""
         return get_queue(self.sqs, self.url)
 
     def count(self, source: Source, limit: int | None = None) -> int:

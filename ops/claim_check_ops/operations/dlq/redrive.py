@@ -57,7 +57,6 @@ class Preview:
 
     @property
     def succeeded(self) -> bool:
-        """Whether the redrive would handle everything that's selected."""
         return not (self.unmatched_ids or self.with_action("stay") or self.sample.at_limit)
 
 
@@ -232,7 +231,6 @@ def plan(dlq: DeadLetterQueue, options: RedriveOptions, *, to: str | None = None
 
 
 def _first(planned: Sequence[Planned], count: int | None) -> list[Planned]:
-    """Trim a plan so that it sends at most ``count`` messages."""
     sent = [step for step in planned if step.action == "send"]
     beyond = {step.message.id for step in sent[count:]} if count is not None else set()
     return [step for step in planned if step.message.id not in beyond]
@@ -263,7 +261,6 @@ def plan_document(planned: Sequence[Planned], limit: Limit) -> Document:
 
 
 def estimate(document: Document, verb: Verb = "redrive") -> str:
-    """Describe how much a redrive would send, and the minimum time that it would take."""
     limits = [] if document["rate"] is None else [f"{document['rate']:.15g} per second"]
     if document["maxBytesPerSecond"] is not None:
         limits.append(f"{format_size(int(document['maxBytesPerSecond']))}/s")

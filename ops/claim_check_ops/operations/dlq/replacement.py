@@ -145,7 +145,6 @@ class Result:
 
     @property
     def error(self) -> str | None:
-        """The error code and message if the new file failed, and otherwise None."""
         if self.outcome not in {"retrying", "dead-lettered"}:
             return None
         return ": ".join(filter(None, (self.row.display.code, redacted(self.row))))
@@ -241,7 +240,6 @@ class Replacement:
         }
 
     def consequences(self) -> Iterator[str]:
-        """Yield sentences that say what `run` would do."""
         if self.is_received:
             yield "The consumer has already received this file, so only the old message would be deleted."
             return
@@ -575,7 +573,6 @@ def _check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, no
 
 
 def _check_file(dlq: DeadLetterQueue, file: Path, old: Envelope) -> None:
-    """Check the new file's type and size before reading it."""
     if not file.is_file():
         raise _cannot("the new one is a pipe or a device, which can be read only once", "save it to a file first")
     size = file.stat().st_size
@@ -593,7 +590,6 @@ def _check_file(dlq: DeadLetterQueue, file: Path, old: Envelope) -> None:
 
 
 def _check_accepted(dlq: DeadLetterQueue, delivery: Delivery, new: Envelope) -> None:
-    """Check that the consumer would accept the new message, and has IAM permission to read its payload."""
     try:
         check_content_type(new.payload.content_type, dlq.settings)
     except UnsupportedContentType as error:
@@ -611,7 +607,6 @@ def _check_accepted(dlq: DeadLetterQueue, delivery: Delivery, new: Envelope) -> 
 
 
 def _warnings_for(dlq: DeadLetterQueue, message: DeadLetteredMessage, old: Envelope, new: Envelope) -> Iterator[str]:
-    """Yield the warnings that the operator should see before the file is replaced."""
     if message.row is None and RedrivePlanner(dlq).may_have_lost_row(message):
         yield f"Check your tables for this event first: {MAY_BE_REPEATED}."
     old_size = old.payload.content_length

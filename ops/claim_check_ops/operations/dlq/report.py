@@ -69,13 +69,11 @@ class Moved:
 
     @property
     def outcome_text(self) -> str:
-        """The outcome for display, including the error code if the redriven message failed again."""
         if self.outcome == "failed":
             return f"failed: {self.code}"
         return "paused" if self.paused else self.outcome
 
     def update(self, row: InboxRow | None, now: float = 0.0) -> None:
-        """Record whether the redriven message has completed, failed again, or paused, according to its inbox row."""
         self.checked_at = now
         if row is None:
             return
@@ -175,7 +173,6 @@ class Report:
 
     @property
     def did_nothing(self) -> bool:
-        """Whether the redrive ran to its end without selecting any message."""
         return not (self.moved or self.stayed or self.completed or self.not_deleted or self.stopped)
 
     @property
@@ -192,11 +189,9 @@ class Report:
         return overtaking(self.places, sent, {copy.sqs_message_id for copy in self.failed})
 
     def outcomes(self) -> dict[str, int]:
-        """Count the redriven messages by outcome, with a separate count for each error code."""
         return dict(sorted(Counter(copy.outcome_text for copy in self.moved).items()))
 
     def update(self, inbox: InboxReader, monotonic: Callable[[], float] = time.monotonic) -> None:
-        """Update the outcomes that aren't final yet by reading their inbox rows."""
         pending = [copy for copy in self.moved if not copy.final]
         # The oldest may wait for hours, so the others take turns. Failures go first, as a retry may have succeeded.
         later = sorted(pending[ROWS_AT_ONCE:], key=lambda copy: (copy.outcome != "failed", copy.checked_at))
@@ -346,7 +341,6 @@ class Accounts:
 
 
 def by_cause(stayed: Sequence[Stayed]) -> list[list[Stayed]]:
-    """Group the messages that weren't sent by their code and explanation, largest group first."""
     groups: dict[tuple[str, str], list[Stayed]] = {}
     for entry in stayed:
         groups.setdefault((entry.code, without_values(entry.text)), []).append(entry)
@@ -376,7 +370,6 @@ def outcome_lines(report: Report, verb: Verb = "redrive") -> list[str]:
 
 
 def attention_lines(report: Report, verb: Verb = "redrive") -> list[str]:
-    """Describe what a redrive has left undone, and what the operator should check."""
     unhandled = "not found. Another operator may be reading the queue, or may have redriven or deleted messages"
     facts = {
         f"previewed but {'left in the dead-letter queue' if report.stopped else unhandled}": len(report.unhandled),

@@ -77,7 +77,6 @@ class ConsumerRole:
         return None  # a condition, such as on the VPC, cannot be evaluated here
 
     def __str__(self) -> str:
-        """Say whose permissions the payloads were checked with."""
         if self.warning:
             return f"Warning: {self.warning}"
         reason = self._unknown

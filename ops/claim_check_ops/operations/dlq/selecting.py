@@ -73,7 +73,6 @@ def messages_with_id(
 
 
 def _advice_if_unfinished(dlq: DeadLetterQueue, identity: str, tenant: str | None) -> str | None:
-    """Return the state of an event that the consumer is still working on, and the next step."""
     if dlq.ingest is not None:
         return None
     now = dlq.runtime.now()
@@ -102,7 +101,6 @@ def unmatched_ids(
 
 
 def ids_of(messages: Iterable[DeadLetteredMessage]) -> set[str]:
-    """Return every ID by which an operator can name these messages."""
     return {identity for message in messages for identity in message.ids}
 
 
@@ -130,7 +128,6 @@ def unambiguous(
 def checked_selection(
     dlq: DeadLetterQueue, sample: Sample, selection: Selection, now: float
 ) -> list[DeadLetteredMessage]:
-    """Return `selected_messages`, after `check_other_tenants`."""
     selected = selected_messages(sample, selection, now)
     if selection.can_be_ambiguous:
         check_other_tenants(dlq, list(selection.ids), selected, unseen=sample.unseen)
@@ -140,7 +137,6 @@ def checked_selection(
 def require_certain_tenant(
     dlq: DeadLetterQueue, identity: str, named: Sequence[DeadLetteredMessage], *, unseen: int
 ) -> None:
-    """Raise `InvalidSetting` if another tenant might have an event with this ID."""
     tenants = _tenants_in_doubt(dlq, identity, named)
     if tenants and (doubt := _doubt(dlq, identity, tenants, unseen=unseen)):
         raise InvalidSetting(

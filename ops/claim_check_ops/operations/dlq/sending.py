@@ -198,7 +198,6 @@ class Redrive:
         self._accounts.note_obsolete(messages)
 
     def _save_if_skipped(self, step: Planned) -> bool:
-        """Return whether an obsolete message can be deleted. If it can't, add it to the report with the reason."""
         try:
             self._report.saved += save_skipped_message(self._dlq, step.message)
         except ClaimCheckError as error:
@@ -213,7 +212,6 @@ class Redrive:
         return True
 
     def _can_be_sent(self, step: Planned) -> bool:
-        """Return whether a message can be sent. If it can't, add it to the report with the reason."""
         if step.action != "send":
             self._stay(step.message, step.code, step.text, blocks_group=step.blocks_group)
             return False
@@ -414,7 +412,6 @@ class Redrive:
             raise Stopped(f"{counted(len(failed), 'message')} failed again ({codes}). Fix the cause first")
 
     def _settle(self) -> None:
-        """Wait for every redriven message to complete or fail, for a limited time."""
         self._show("waiting for outcomes")
         began = self._runtime.monotonic()
         self._check_copies(now=True)

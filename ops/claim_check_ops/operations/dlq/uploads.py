@@ -54,14 +54,12 @@ def dropped_original(delivery: Delivery, old: Envelope, settings: ConsumerSettin
 
 
 def dropped_in(settings: ConsumerSettings, message: DeadLetteredMessage) -> PinnedClaim | None:
-    """Return the claim for a message's file if it was uploaded to a ``load_from`` prefix, and otherwise None."""
     if message.envelope is None or isinstance(message.refusal, UntrustedReference):
         return None
     return dropped_original(message.delivery, message.envelope, settings)
 
 
 def once_per_of(settings: ConsumerSettings, message: DeadLetteredMessage) -> OncePer | None:
-    """Return the ``once_per`` setting of the location that holds a message's file, if there is one."""
     dropped = dropped_in(settings, message)
     return None if dropped is None else location_of(dropped, settings.load_from).once_per
 

@@ -53,7 +53,6 @@ def why_unseen(*, at_limit: bool) -> str:
 
 
 def summary(sample: Sample, *, only_in_inbox: int = 0, to_read_all: str = "use --all") -> str:
-    """Summarize how many messages were read, and how many weren't."""
     sentences = [f"Read {counted(sample.seen, 'message')}."] if sample.seen else []
     if only_in_inbox:
         sentences.append(f"Found {counted(only_in_inbox, 'message')} only in the inbox, and no longer in the DLQ.")
@@ -74,7 +73,6 @@ def summary(sample: Sample, *, only_in_inbox: int = 0, to_read_all: str = "use -
 
 
 def other_queues_left_out(counts: Counter[str], verb: Verb = "redrive") -> list[str]:
-    """Return a sentence about the messages from other source queues, if there are any."""
     if not counts:
         return []
     names = ", ".join(f"{name} ({count:,})" for name, count in counts.most_common())
@@ -104,7 +102,6 @@ def message_document(
 
 
 def formatted(key: str, value: Any) -> Any:
-    """Format a value for a table cell, using the unit that its key implies."""
     if value is None:
         return value
     if key == "committedItems":
@@ -185,7 +182,6 @@ def _payload_in_words(message: DeadLetteredMessage, *, is_missing: bool) -> str 
 
 
 def labeled(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, object]]:
-    """Yield each value of a document with a readable label."""
     for name, value in document.items():
         if name in _FLAGS_IN_STATE:
             continue
@@ -230,7 +226,6 @@ def _envelope(message: DeadLetteredMessage) -> Document | None:
 
 
 def days_left(end: float | None, now: float) -> float | None:
-    """Return the days until ``end`` for a JSON document, or None if there is no end."""
     return None if end is None else round((end - now) / DAY_SECONDS, 3)
 
 

@@ -186,7 +186,6 @@ class Erasure:
         report.not_deleted += payloads_left(report)
 
     def ids_not_found(self) -> list[str]:
-        """Return the IDs that matched nothing in the stores that have been read."""
         if self._unreadable:  # their stores may have any of the events
             return []
         return [given for given, ids in self._ids.items() if EventIds(ids).hashes.isdisjoint(self._found_hashes)]
@@ -318,7 +317,6 @@ class Erasure:
         by_keys: Callable[[Sequence[str]], Mapping[str, _Row]],
         by_tenant: Callable[[str], Iterable[_Row]],
     ) -> Iterable[_Row]:
-        """Return the rows of the selected events or, without ``--id``, all of the tenant's rows."""
         if selection.ids:
             rows = by_keys(selection.event_ids.row_keys(selection.consumers, selection.tenants))
             for key in rows:
@@ -435,7 +433,6 @@ def _archives_across_stacks(selected: Sequence[DeployedFunction], others: Sequen
 
 
 def _archives(*, consumers: Sequence[DeployedFunction], monitors: Sequence[DeployedFunction]) -> set[tuple[str, str]]:
-    """Return the name and archive bucket of each of these consumers whose messages one of these monitors archives."""
     pairs = product(settings_of(ConsumerSettings, consumers), settings_of(DeadLetterSettings, monitors))
     return {
         (consumer.consumer, monitor.archive_bucket)

@@ -123,10 +123,6 @@ def _other_queue_lines(
 
 
 def _check_and_delete(message: DeadLetteredMessage, dlq: DeadLetterQueue) -> str:
-    """Return the commands that show and delete a message.
-
-    The commands name the message's consumer, because they wouldn't find the message under any other consumer.
-    """
     show = suggest("dlq show", message.id, reveal=True, consumer=dlq.settings.service)
     return f"check it with `{show}`. To erase it, {_delete(dlq, '--id', message.id)}"
 
@@ -137,7 +133,6 @@ def _delete(dlq: DeadLetterQueue, *options: str) -> str:
 
 
 def _read(dlqs: Sequence[DeadLetterQueue], window: Sequence[Delivery], source: str) -> list[DeadLetteredMessage]:
-    """Decode each message with the settings of the consumer that it came from."""
     candidates = zip(*(dlq.inspector.read(window, source=source) for dlq in dlqs), strict=True)
     order = ("own", "unsure", "other")
     return [min(decoded, key=lambda message: order.index(message.origin)) for decoded in candidates]

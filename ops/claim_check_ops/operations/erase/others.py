@@ -27,13 +27,11 @@ class Owner:
     name: str
 
     def rows(self, keys: Collection[str]) -> Mapping[str, InboxRow | OutboxRow]:
-        """Read the rows with these keys from the inbox or outbox table that ``table`` names."""
         store = inbox_table(self.table) if self.kind == "inbox" else outbox_table(self.table)
         return store.rows(list(keys))
 
 
 def owners_of(functions: Iterable[DeployedFunction]) -> defaultdict[Owner, set[str]]:
-    """Map each consumer and outbox destination of these functions to the buckets that hold its payloads."""
     functions = list(functions)
     owners = defaultdict[Owner, set[str]](set)
     for consumer in settings_of(ConsumerSettings, functions):

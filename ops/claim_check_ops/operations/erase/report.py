@@ -47,7 +47,6 @@ class ErasureReport:
 
 
 def senders_locations(consumers: Iterable[ConsumerSettings], tenant_id: str) -> list[str]:
-    """Return a report line for each S3 prefix where another producer may have stored the tenant's payloads."""
     locations: set[tuple[str, str]] = set()
     for consumer in consumers:
         if consumer.foreign is not None:
@@ -61,7 +60,6 @@ def senders_locations(consumers: Iterable[ConsumerSettings], tenant_id: str) -> 
 def note_payload(
     report: ErasureReport, consumers: Iterable[ConsumerSettings], bucket: str | None, key: str | None
 ) -> None:
-    """Add an erased event's payload to the report if it's in another producer's bucket."""
     if bucket is None or key is None:
         return
     if any(_is_senders_bucket(bucket, consumer) for consumer in consumers):
@@ -75,7 +73,6 @@ def _is_senders_bucket(bucket: str, consumer: ConsumerSettings) -> bool:
 
 
 def payloads_left(report: ErasureReport) -> list[str]:
-    """Return a report line for each bucket that still holds payloads of the erased events."""
     counts = Counter(bucket for bucket, _ in report.senders_objects)
     return [
         f"{counted(count, 'payload')} in {bucket}, which belongs to another producer. Fix: send its owner the object "

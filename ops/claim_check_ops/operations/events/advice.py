@@ -107,7 +107,6 @@ def _has_idempotency_key(row: InboxRow) -> bool:
 
 
 def committed_items(row: InboxRow | None) -> int | None:
-    """Return the number of items that an unfinished load has committed, or None if there are none."""
     return None if row is None else row.position.items or None
 
 
@@ -143,7 +142,6 @@ def blocks_its_group(failed: InboxRow, settings: ConsumerSettings | IngestSettin
 
 
 def after_skip(row: InboxRow) -> str:
-    """Say when a skipped event's message stops blocking its group. ``row`` is from before the skip."""
     if row.was_dead_lettered:
         return "Its dead letter was already deleted. If the event arrives again, it is dropped as a duplicate."
     when = f"within {DEFAULT_BACKOFF.cap / 60:.0f} minutes"

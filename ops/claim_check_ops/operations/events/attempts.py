@@ -60,7 +60,6 @@ class CrashWatch:
 
 
 def has_failed_since(baseline: Baseline, row: InboxRow) -> bool:
-    """Whether a row awaits a retry after a new failure, other than an outage."""
     code = None if row.last_error is None else row.last_error.code
     if not row.awaits_retry or row.status is Status.PAUSED or code == ErrorCode.UNAVAILABLE:
         return False

@@ -196,7 +196,6 @@ class DeadLetteredMessage:
 
     @property
     def ids(self) -> set[str]:
-        """Every ID by which an operator can name the message."""
         ids = {self.id, self.delivery.first_message_id}
         if self.envelope is not None:
             ids |= {self.envelope.message_id, self.envelope.idempotency_key}
@@ -220,7 +219,6 @@ class DeadLetteredMessage:
 
     @property
     def error(self) -> str:
-        """The error message, or an empty string if it's unknown."""
         if self.was_waiting:
             return WAITED_TOO_OFTEN
         if (
@@ -239,13 +237,11 @@ class DeadLetteredMessage:
 
     @property
     def is_conflict(self) -> bool:
-        """Whether the inbox has different content under the same idempotency key."""
         row = self.row
         return row is not None and self.envelope is not None and row.event_fingerprint != self.envelope.fingerprint
 
     @property
     def code_location(self) -> str | None:
-        """The file and line where the handler raised its error, if known."""
         match = _CODE_LOCATION.fullmatch(self.error)
         return match["location"] if match else None
 
@@ -276,12 +272,10 @@ class DeadLetteredMessage:
 
     @property
     def kind(self) -> tuple[str, str, str]:
-        """The reason, tenant, and event type, by which messages are counted in summaries."""
         return self.reason, self.tenant_id, self.event_type
 
     @property
     def attempts(self) -> int | None:
-        """How many times the consumer tried to process the message, or None if that is unknown."""
         if self.dead_lettered is not None:
             return self.dead_lettered.attempts
         if self.row is None:
@@ -290,12 +284,10 @@ class DeadLetteredMessage:
 
     @property
     def known_tenant(self) -> str | None:
-        """The tenant from the envelope or the message attribute, or None if it's unknown."""
         return self.envelope.tenant_id if self.envelope else self._attribute(ATTRIBUTE_TENANT_ID)
 
     @property
     def known_type(self) -> str | None:
-        """The event type from the envelope or the message attribute, or None if it's unknown."""
         return self.envelope.event_type if self.envelope else self._attribute(ATTRIBUTE_EVENT_TYPE)
 
     @property
@@ -313,7 +305,6 @@ class DeadLetteredMessage:
 
     @property
     def claim(self) -> Claim | UnverifiedClaim | None:
-        """The reference to the payload in S3, or None if the payload is inline or unknown."""
         payload = self.envelope.payload if self.envelope else None
         return None if payload is None or isinstance(payload, Inline) else payload
 
@@ -341,7 +332,6 @@ class DeadLetteredMessage:
         return max(self.dead_lettered_at, row.updated_at)
 
     def is_recorded_in(self, row: InboxRow | None) -> bool:
-        """Return whether a row has this message's SQS message ID, or an earlier one."""
         before_redrive = self.delivery.noted(ATTRIBUTE_REDRIVE).get(ORIGINAL_MESSAGE_ID)
         return row is not None and (row.sqs_message_id in self.ids or row.sqs_message_id == before_redrive)
 
@@ -374,8 +364,6 @@ class PayloadCheck:
 
 
 class MessageInspector:
-    """Decodes dead-lettered messages in the same way as their consumer."""
-
     def __init__(
         self,
         settings: ConsumerSettings,
@@ -397,7 +385,6 @@ class MessageInspector:
         self._waiting_ids_expire_at = -math.inf
 
     def read(self, deliveries: Sequence[Delivery], *, source: str) -> list[DeadLetteredMessage]:
-        """Decode messages and look up their inbox rows."""
         messages = [self._decode(delivery, source) for delivery in deliveries]
         messages = self._with_ids_of_files(messages)
         rows = self._inbox.rows([message.inbox_key for message in messages if message.inbox_key is not None])
@@ -424,7 +411,6 @@ class MessageInspector:
         ]
 
     def check_payloads(self, messages: Sequence[DeadLetteredMessage]) -> list[PayloadCheck]:
-        """Send a HEAD request for the payload of each message."""
         with ParallelCalls(self._parallel) as pool:
             return pool.start(self._check, messages, wait=True)()
 
@@ -543,7 +529,6 @@ def _replacement_records(message: DeadLetteredMessage) -> list[str]:
 
 
 def _length_and_sha256(stored: StoredObject, claim: Claim | UnverifiedClaim) -> tuple[int, str | None]:
-    """Return a payload's length and SHA-256, as far as the object's headers reveal them."""
     if isinstance(claim, Claim) and holds_compressed(stored, claim.content_length):
         return payload_length(stored), payload_sha256(stored)
     if is_senders_gzip(stored, claim):
@@ -570,7 +555,6 @@ def without_values(error: str) -> str:
 
 
 def redacted(row: InboxRow) -> str | None:
-    """Return a row's last error message, without any object keys or URLs that a handler put in it."""
     text = row.display.text
     if text is None:
         return None

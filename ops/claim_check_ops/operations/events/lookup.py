@@ -125,7 +125,6 @@ def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_r
 def find_completed(
     store: InboxStore, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_ROWS
 ) -> list[InboxRow]:
-    """Return the completed rows that match an ID, among the first ``max_rows`` rows of the table."""
     ids = EventIds([identity])
     rows = some_completed_rows(store, consumer, after=0.0, max_rows=max_rows)
     return [

@@ -36,7 +36,6 @@ def address_of(settings: ConsumerSettings, bucket: str | None, key: str | None) 
 
 
 def location_with(settings: ConsumerSettings, bucket: str | None, key: str | None) -> DropLocation | None:
-    """Return the ``load_from`` location that contains an object, if there is one."""
     return next((location for location in settings.load_from if location.contains(bucket or "", key or "")), None)
 
 

@@ -65,7 +65,6 @@ def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
 
 
 def state_in_words(row: InboxRow, *, now: float) -> str:
-    """Return a row's state for display, with a note if the state is unknown or the lease is overdue."""
     if row.version_error:
         return f"{row.display.state} (unknown to this version)"
     return f"{row.display.state} (overdue)" if row.is_overdue(now) else row.display.label
@@ -87,7 +86,6 @@ def row_facts(row: InboxRow, *, now: float) -> dict[str, object]:
 
 
 def _event_version(row: InboxRow) -> int | None:
-    """Return the event's version, which a row has only as part of its stored message."""
     copy = row.kept_message.copy
     if copy and copy.decoded:
         return copy.decoded.get("eventVersion")

@@ -46,7 +46,6 @@ class Selection:
 
     @cached_property
     def event_ids(self) -> EventIds:
-        """The selected IDs, prepared for matching against rows and objects."""
         return EventIds(self.ids)
 
     def has_key(self, key: str) -> bool:
@@ -58,7 +57,6 @@ class Selection:
         )
 
     def has_object(self, key: str) -> bool:
-        """Return whether a payload's S3 key passes the ``tenants`` and ``ids`` filters."""
         if self.tenants and not key.startswith(tuple(map(tenant_prefix, self.tenants))):
             return False
         parts = parse_object_key(key)

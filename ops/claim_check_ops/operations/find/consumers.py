@@ -61,7 +61,6 @@ class ConsumerSearch:
     # --- Collect the matches -----------------------------------------------------------------------------------------
 
     def add_row(self, row: InboxRow) -> None:
-        """Keep an inbox row if it belongs to this consumer and matches the search."""
         if row.consumer != self.settings.consumer:
             return
         if row.tenant_id:
@@ -94,7 +93,6 @@ class ConsumerSearch:
         self._warn_of_dead_letters(sample)
 
     def add_file(self, file: KnownFile, event: FoundEvent) -> None:
-        """Add a version of an uploaded file that the inbox has no record of."""
         self._files[_version_key(row_key(self.settings.consumer, file.event), file.event.fingerprint)] = event
 
     def add_row_of_file(self, row: InboxRow, *, bucket: str, key: str) -> None:

@@ -34,11 +34,9 @@ class Describer:
 
     @property
     def place(self) -> str:
-        """The consumer's name, as `claim-check status` prints it."""
         return self.settings.service or self.settings.consumer
 
     def command(self, *words: str) -> str:
-        """Return a ``claim-check`` command line that targets this consumer."""
         return suggest(*words, selector=self.selector)
 
     def row(self, row: InboxRow, *, has_left_dlq: bool) -> FoundEvent:
@@ -104,7 +102,6 @@ class Describer:
         return self.with_file(event, *object_of_message(message))
 
     def with_file(self, event: FoundEvent, bucket: str | None, key: str | None) -> FoundEvent:
-        """Add the address of an event's payload, if that is an uploaded file."""
         location = location_with(self.settings, bucket, key)
         once_per_name = location is not None and location.once_per == "name"
         return replace(event, file=address_of(self.settings, bucket, key), once_per_name=once_per_name)
@@ -124,7 +121,6 @@ def why_outdated(message: DeadLetteredMessage, row: InboxRow) -> str | None:
 
 
 def domain_ref_in(body: str | None) -> Mapping[str, str | int] | None:
-    """Return the ``domainRef`` from a message body, or None if the body is missing or isn't a JSON object."""
     try:
         return dict(json.loads(body or "").get("domainRef", {}))
     except (AttributeError, TypeError, ValueError):

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 
 def search_outbox(reading: Reading, outbox: Outbox) -> list[FoundEvent]:
-    """Return an outbox's matching events, including sent ones."""
     settings, name = outbox.settings, outbox.name
     selection = reading.selection
     rows: dict[str, OutboxRow] = {}

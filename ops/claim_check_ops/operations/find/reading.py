@@ -39,7 +39,6 @@ class Meter:
         self._read = 0
 
     def add(self, count: int) -> None:
-        """Add to the count of rows read, and abort if it exceeds the limit."""
         before = self._read
         self._read += count
         if self._read > self._most:
@@ -48,7 +47,6 @@ class Meter:
             self._on_progress(self._read)
 
     def each(self, rows: Iterable[_Row]) -> Iterator[_Row]:
-        """Yield the rows, counting each one."""
         for row in rows:
             self.add(1)
             yield row

@@ -92,7 +92,6 @@ class FoundEvent:
 
     @property
     def finished(self) -> bool:
-        """Whether the event is in a final state that needs no action."""
         return self.state in _FINISHED
 
     @property
@@ -102,7 +101,6 @@ class FoundEvent:
 
     @property
     def ids(self) -> set[str]:
-        """All known identifiers of the event: its ID, row key, and SQS message IDs."""
         return set(filter(None, (self.event_id, self.row_key, self.sqs_message_id, self.dlq_message_id)))
 
 

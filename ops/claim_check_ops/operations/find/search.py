@@ -140,7 +140,6 @@ def _search_consumers(
 
 
 def _read_inbox(reading: Reading, table: str, consumers: Sequence[ConsumerSearch]) -> bool:
-    """Scan an inbox table once for all the consumers that share it. Return whether the table is readable."""
     selection = reading.selection
     readable = False
     with reading.part(", ".join(consumer.name for consumer in consumers), "the inbox") as meter:
@@ -161,7 +160,6 @@ def _read_inbox(reading: Reading, table: str, consumers: Sequence[ConsumerSearch
 
 
 def _with_domain_refs(events: Sequence[FoundEvent]) -> Iterable[FoundEvent]:
-    """Fill in each missing ``domainRef`` from the same event in another consumer or outbox."""
     known = {(event.tenant_id, event.event_id): event.domain_ref for event in events if event.domain_ref is not None}
     for event in events:
         if event.domain_ref is None and event.event_id is not None:

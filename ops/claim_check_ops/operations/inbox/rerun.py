@@ -191,8 +191,6 @@ class KeptMessages(DeadLetterQueue):
 
 
 class RerunPlanner(RedrivePlanner):
-    """Decides which completed events are sent to their consumer's queue."""
-
     def __init__(self, events: KeptMessages) -> None:
         super().__init__(events, named_ids=[row.sqs_message_id for row in events.rows])
         self._named = get_queue(events.sqs, events.settings.queue_url)

@@ -124,7 +124,6 @@ def _find_in_live_inbox(wanted: CompletedEvents, events: KeptMessages) -> tuple[
 
 
 def _name_not_kept(rows: Sequence[InboxRow], events: KeptMessages) -> list[dict[str, str | None]]:
-    """Name the events whose messages the inbox hasn't kept, with another way to process them."""
     lost = [row for row in rows if not row.kept_message.is_readable]
     unfinished = [row for row in lost if events.is_former or row.is_dead_letter]
     completed = [row for row in lost if not (events.is_former or row.is_dead_letter)]
@@ -184,7 +183,6 @@ def _warn_of_gaps(rows: Sequence[InboxRow], unsent: Sequence[InboxRow], events: 
 
 
 def consequences(steps: Sequence[Planned], events: KeptMessages) -> Iterator[str]:
-    """Yield sentences that say what sending these messages would do."""
     settings = events.settings
     if completed := sum(former_state(step, events) == "completed" for step in steps):
         yield (
@@ -203,7 +201,6 @@ def consequences(steps: Sequence[Planned], events: KeptMessages) -> Iterator[str
 
 
 def warn_of_blocked_groups(report: Report, events: KeptMessages) -> None:
-    """Name the FIFO groups that a failed rerun now blocks, and how to unblock them."""
     settings = events.settings
     if not is_fifo(settings.queue_url) or not report.failed:
         return
@@ -222,7 +219,6 @@ def _until(settings: ConsumerSettings) -> str:
 
 
 def former_state(step: Planned, events: KeptMessages) -> str:
-    """Return the word for what had become of an event before its rerun."""
     row = events.row_with(step.message)
     if row.is_dead_letter:
         return "dead-lettered"

@@ -78,7 +78,6 @@ def _is_being_retried(row: InboxRow) -> bool:
 
 
 def can_be_skipped(row: InboxRow, now: float) -> bool:
-    """Return whether an event is waiting for its next attempt, because it failed or its lease has expired."""
     return row.awaits_retry or row.is_overdue(now)
 
 
@@ -127,7 +126,6 @@ def deadlines_of(row: InboxRow, settings: ConsumerSettings, *, now: float) -> De
 
 
 def copy_notice(row: InboxRow, settings: ConsumerSettings, deadlines: Deadlines | None) -> str:
-    """Describe how long a skipped event can be exported and rerun, or warn that there is no copy of it."""
     if deadlines is not None:
         return (
             f"The inbox row keeps a copy of the message until {iso(deadlines.copy)}. "

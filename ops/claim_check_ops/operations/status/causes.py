@@ -54,7 +54,6 @@ def extrapolated(causes: Iterable[Cause], *, sample: int, total: int) -> tuple[C
 
 
 def outbox_causes(rows: Iterable[OutboxRow]) -> tuple[Cause, ...]:
-    """Return the most frequent errors in outbox rows, skipping rows that have no error yet."""
     return _most_frequent([(row.last_code, row.last_message or "") for row in rows if row.last_code], estimated=False)
 
 

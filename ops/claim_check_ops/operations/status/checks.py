@@ -70,7 +70,6 @@ _HANDLER_DID_NOT_RETURN: Final = frozenset({ErrorCode.HANDLER_CRASHED, ErrorCode
 
 
 def check_functions(facts: FunctionFacts) -> Iterator[Finding]:
-    """Yield all findings about a component's Lambda functions."""
     yield from unknown(facts.failed_reads)
     yield from polling_is_off(facts)
     if facts.metrics is not None:
@@ -86,7 +85,6 @@ def unknown(failed_reads: Iterable[FailedRead]) -> Iterator[Finding]:
 
 
 def polling_is_off(facts: FunctionFacts) -> Iterator[Finding]:
-    """Report that none of the component's event source mappings is enabled."""
     if facts.mappings is None or any(mapping.state in _POLLING for mapping in facts.mappings):
         return
     command = None
@@ -96,14 +94,12 @@ def polling_is_off(facts: FunctionFacts) -> Iterator[Finding]:
 
 
 def failed_invocations(metrics: Metrics, function: str) -> Iterator[Finding]:
-    """Report recent invocations that ended with a function error, such as a timeout."""
     if errors := sum(metrics.errors[function]):
         what = f"{counted(round(errors), 'invocation')} failed in the last {WINDOW_MINUTES} minutes"
         yield Finding(what, read_log(function))
 
 
 def loop_stopped_by_lambda(metrics: Metrics, function: str) -> Iterator[Finding]:
-    """Report invocations that Lambda dropped because it detected a recursive loop."""
     if dropped := sum(metrics.dropped_invocations[function]):
         yield Finding(
             f"the handler triggers itself: Lambda stopped {counted(round(dropped), 'invocation')}",
@@ -115,7 +111,6 @@ def loop_stopped_by_lambda(metrics: Metrics, function: str) -> Iterator[Finding]
 
 
 def check_queue(facts: QueueFacts) -> Iterator[Finding]:
-    """Run all health checks on a consumer or an `S3Ingest` construct and on its queue, and yield the findings."""
     yield from check_functions(facts.functions)
     yield from running_redrives(facts.redrives, facts.functions.selector)
     yield from files_do_not_arrive(facts)
@@ -152,7 +147,6 @@ def _as_lower_bounds(findings: Iterable[Finding], rows_read: int) -> Iterator[Fi
 
 
 def running_redrives(redrives: Iterable[Running], selector: str) -> Iterator[Finding]:
-    """Yield a note for each running redrive."""
     for redrive in redrives:
         yield Finding(f"running: {redrive}", suggest("dlq stop", selector=selector), severity="note")
 
@@ -212,7 +206,6 @@ def _may_await_skipped_message(facts: QueueFacts) -> bool:
 
 
 def skipped_message(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield a note that a skipped message stays in the queue until its next attempt."""
     if facts.continues_by is not None:
         yield Finding(
             f"a message was skipped; its group continues at the next attempt, by {iso(facts.continues_by)}",
@@ -250,7 +243,6 @@ def _have_waited(facts: QueueFacts, minutes: int) -> bool:
 
 
 def stuck_messages(facts: QueueFacts) -> Iterator[Finding]:
-    """Report unfinished messages that haven't been attempted for longer than ``--stuck-after``."""
     if stuck := _stuck_rows(facts):
         command = "inbox list --stuck"
         if facts.stuck_after != DEFAULT_STUCK_SECONDS:
@@ -354,7 +346,6 @@ def _failed_rows(facts: QueueFacts) -> list[InboxRow]:
 
 
 def retried_messages(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield a note about failed messages that are waiting for their next attempt."""
     if facts.waiting == 0:
         return  # reported by `lost_messages`, once the count can be trusted
     reported = {row.key for row in _stuck_rows(facts) + _blocking_rows(facts) + _waiting_rows(facts)}
@@ -369,7 +360,6 @@ def retried_messages(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def running_retries(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield a note about failed messages whose next attempt is running."""
     running = [row for row in facts.rows if row.status is Status.RUNNING and not row.is_overdue(facts.now)]
     if retried := [row for row in running if row.attempts > 1 and row.last_outcome in {None, Status.FAILED}]:
         yield RetryNote(
@@ -382,7 +372,6 @@ def running_retries(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def waiting_handlers(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield a note about messages whose handler raised `RetryLater` with ``waiting=True``."""
     if waiting := _rows_with_messages(facts, _waiting_rows(facts)):
         yield Finding(
             f"{_messages_are(len(waiting))} waiting at the handler's request",
@@ -397,7 +386,6 @@ def _waiting_rows(facts: QueueFacts) -> list[InboxRow]:
 
 
 def paused_loads(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield a note about paused loads, which resume when their messages are next delivered."""
     if paused := _rows_with_messages(facts, (row for row in facts.rows if row.status is Status.PAUSED)):
         yield Finding(
             f"{counted(len(paused), 'load is', 'loads are')} paused until the next delivery",
@@ -462,7 +450,6 @@ def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def archived_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield a note about the messages that have moved from the dead-letter queue to its archive."""
     if facts.archived:
         at_least = "at least " if facts.archived >= MAX_ROWS else ""
         messages = counted(facts.archived, "dead-lettered message is", "dead-lettered messages are")
@@ -507,7 +494,6 @@ def _messages_are(count: int) -> str:
 
 
 def check_outbox(facts: OutboxFacts) -> Iterator[Finding]:
-    """Yield all findings about an outbox."""
     yield from check_functions(facts.functions)
     yield from _as_lower_bounds(failed_outbox_rows(facts), len(facts.failed_rows))
     yield from _as_lower_bounds(late_outbox_rows(facts), len(facts.pending_rows))
@@ -515,7 +501,6 @@ def check_outbox(facts: OutboxFacts) -> Iterator[Finding]:
 
 
 def failed_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
-    """Report outbox rows that the relay has given up on."""
     if failed := facts.failed_rows:
         yield Finding(
             f"{counted(len(failed), 'committed message')} cannot be sent",
@@ -526,7 +511,6 @@ def failed_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
 
 
 def late_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
-    """Report outbox rows that have been pending for longer than `MAX_LAG_SECONDS`."""
     if late := [row for row in facts.pending_rows if is_left_unsent(row, facts.now)]:
         yield Finding(
             _not_sent(len(late)),
@@ -537,7 +521,6 @@ def late_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
 
 
 def retried_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
-    """Yield a note about outbox rows that failed to send and will be retried, but aren't late yet."""
     if retried := [row for row in facts.pending_rows if row.last_code and not is_left_unsent(row, facts.now)]:
         yield RetryNote(
             f"{counted(len(retried), 'committed message')} could not be sent and will be retried",
@@ -556,7 +539,6 @@ def _not_sent(count: int) -> str:
 
 
 def failing_endpoint(endpoint: Endpoint, selector: str) -> Iterator[Finding]:
-    """Report a webhook endpoint whose circuit breaker is open."""
     if endpoint.failures >= FAILURES:
         yield Finding(
             f"{endpoint.failures:,} deliveries in a row failed, the last one with {endpoint.last_answer}",
@@ -565,7 +547,6 @@ def failing_endpoint(endpoint: Endpoint, selector: str) -> Iterator[Finding]:
 
 
 def active_alarms(alarms: Iterable[Alarm]) -> Iterator[Finding]:
-    """Report each alarm that is in the ALARM state, with a link to its runbook section."""
     for alarm in alarms:
         yield Finding(f"{alarm.name} is in ALARM", f"read {alarm.runbook}")
 
@@ -581,7 +562,6 @@ def unread_queue(queue: Queue, metrics: Metrics) -> Iterator[Finding]:
 
 
 def is_left_unsent(row: OutboxRow, now: float) -> bool:
-    """Return whether an outbox row has failed, or has been pending for longer than `MAX_LAG_SECONDS`."""
     return row.state != "PENDING" or now - row.staged_at > MAX_LAG_SECONDS
 
 
@@ -621,7 +601,6 @@ def revive_worker(log_group: str | None, selector: str) -> str:
 
 
 def receive_from(url: str) -> str:
-    """Return a command that prints one message from a queue."""
     return suggest_aws(
         "aws sqs receive-message --queue-url {} --visibility-timeout 60 --message-attribute-names deadLettered", url
     )

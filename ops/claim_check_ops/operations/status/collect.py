@@ -152,7 +152,6 @@ class Region:
 def collect_status(
     target: Target = UNNAMED, *, stack: str | None = None, stuck_after: float = DEFAULT_STUCK_SECONDS
 ) -> Status:
-    """Return the status of one component, of a stack and its nested stacks, or of everything."""
     catalog = discover() if stack is None else discover({})
     inventory = catalog.inventory
     whole_account = stack is None and target.is_empty and not catalog.is_limited_by_shell()
@@ -257,7 +256,6 @@ def _add_alarms(
 
 
 def read_component(deployment: deployed.Component[Any], region: Region) -> list[Component]:
-    """Read and check a component. For webhooks, each endpoint is a component."""
     settings, first, option = deployment.settings, deployment.function, deployment.selector
     if isinstance(settings, WebhookSettings):
         return _read_endpoints(settings, first.name, option)
@@ -454,7 +452,6 @@ def read_alarms(cloudwatch: CloudWatchClient) -> list[Alarm]:
 
 
 def _read_mappings(inventory: Inventory) -> list[EventSourceMapping]:
-    """Return the event source mappings in the current account and Region."""
     return [
         EventSourceMapping(
             uuid=mapping["UUID"],
@@ -542,8 +539,6 @@ def _former_destinations(table: str, relays: Iterable[RelaySettings]) -> list[Co
 
 
 def _rows_in(states: Sequence[_State], read: Callable[[_State], Iterable[_Row]]) -> list[_Row]:
-    """Read up to `MAX_ROWS` rows in each state, in parallel."""
-
     def first_rows(state: _State) -> list[_Row]:
         return list(islice(read(state), MAX_ROWS))
 

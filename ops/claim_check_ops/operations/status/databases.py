@@ -78,7 +78,6 @@ def _holders(waits: Iterable[_Wait]) -> list[Finding]:
 
 
 def pending_migrations(urls: Iterable[str]) -> list[Component]:
-    """Return an entry with a note if any of the databases needs a schema migration."""
     with ThreadPoolExecutor() as pool:
         if not any(pool.map(_is_pending, set(urls))):
             return []

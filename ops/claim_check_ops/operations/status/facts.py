@@ -71,7 +71,6 @@ class Metrics:
 
     @property
     def depths(self) -> list[float]:
-        """The number of visible and in-flight messages in each minute."""
         return [visible + hidden for visible, hidden in zip_longest(self.visible, self.in_flight, fillvalue=0.0)]
 
     @property
@@ -125,7 +124,6 @@ class FunctionFacts:
         return next(iter(self.names), None)
 
     def suggest(self, command: str, **options: object) -> str:
-        """Return a command line that selects the component."""
         return suggest(command, selector=self.selector, **options)
 
 
@@ -166,12 +164,10 @@ class QueueFacts:
 
     @property
     def waiting(self) -> int | None:
-        """The total number of messages in the queue."""
         return self.queue.total if self.queue else None
 
     @property
     def dead(self) -> int | None:
-        """The total number of messages in the dead-letter queue."""
         return self.dlq.total if self.dlq else None
 
     @property
@@ -185,7 +181,6 @@ class QueueFacts:
 
     @property
     def leased(self) -> int:
-        """The number of messages that a handler currently holds a lease on."""
         return sum(not row.awaits_retry and row.lease_until > self.now for row in self.rows)
 
     @property
@@ -212,7 +207,6 @@ class QueueFacts:
 
     @property
     def row_ages(self) -> list[float]:
-        """How long the message of each unfinished row has been in the queue."""
         return [self.now - _queued_since(row) for row in self.rows]
 
     @property
@@ -240,12 +234,10 @@ class OutboxFacts:
 
     @property
     def pending_rows(self) -> list[OutboxRow]:
-        """The rows that are waiting to be sent."""
         return [row for row in self.rows or () if row.state == "PENDING"]
 
     @property
     def failed_rows(self) -> list[OutboxRow]:
-        """The rows that the relay has given up on."""
         return [row for row in self.rows or () if row.state != "PENDING"]
 
 

@@ -28,7 +28,6 @@ class _Query(NamedTuple):
 def read_metrics(
     cloudwatch: CloudWatchClient, functions: Sequence[str] = (), *, queue: str = "", dlq: str = "", service: str = ""
 ) -> Metrics:
-    """Read the metrics of the named functions, queues, and service with one ``GetMetricData`` query."""
     errors = {name: _Query("AWS/Lambda", "Errors", "Sum", "FunctionName", name) for name in functions}
     dropped = {
         name: _Query("AWS/Lambda", "RecursiveInvocationsDropped", "Sum", "FunctionName", name) for name in functions

@@ -34,7 +34,6 @@ class MinuteCache:
 
     @contextmanager
     def in_use(self) -> Iterator[None]:
-        """Make `once_a_minute` use this cache inside a ``with`` block."""
         token = _current.set(None if self._is_emulator else self)
         try:
             yield
@@ -42,7 +41,6 @@ class MinuteCache:
             _current.reset(token)
 
     def get(self, key: Hashable, read: Callable[[], _Value]) -> _Value:
-        """Return this minute's result for ``key``, calling ``read`` if there is none yet."""
         with self._lock:
             key_lock = self._key_locks[key]
         with key_lock:

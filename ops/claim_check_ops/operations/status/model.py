@@ -33,7 +33,6 @@ class Cause:
     estimated: bool = False
 
     def __str__(self) -> str:
-        """Return the number of failed messages and what went wrong, joined by a multiplication sign."""
         is_named_by_fix = self.code == ErrorCode.COMMIT_FAILED  # only its fix says which write was denied
         error = self.error if is_named_by_fix else without_fix(self.error)
         return f"{'about ' if self.estimated else ''}{self.count:,} \N{MULTIPLICATION SIGN} {error}"
@@ -59,7 +58,6 @@ class Finding:
 
     @property
     def cause_lines(self) -> list[str]:
-        """One line of text for each cause, plus one that counts the remaining messages."""
         lines = [str(cause) for cause in self.causes]
         others = (self.messages or 0) - sum(cause.count for cause in self.causes)
         if lines and others > 0:
@@ -105,7 +103,6 @@ class Component:
 
     @property
     def state(self) -> State:
-        """The component's health, which is determined by its most severe finding."""
         severities = {finding.severity for finding in self.findings}
         if "problem" in severities:
             return "unhealthy"
@@ -121,12 +118,10 @@ class Component:
         return -problems, self.state == "healthy", -len(self.findings), -messages, self.name
 
     def document(self) -> dict[str, Any]:
-        """Return the component as a dict for JSON output."""
         values = {name: value for name, value in asdict(self).items() if name not in {"findings", "worker"}}
         return {"state": self.state, **camel_case(values)}
 
     def __str__(self) -> str:
-        """Format the component as one line, omitting numbers that are unknown or zero."""
         numbers = []
         if self.waiting:
             numbers.append(f"{self.waiting} waiting")
@@ -150,17 +145,14 @@ class Status:
 
     @property
     def state(self) -> State:
-        """The state of the worst component."""
         return self.components[0].state if self.components else "healthy"
 
     @property
     def retrying(self) -> list[Component]:
-        """The components whose messages have failed and are being retried."""
         return [one for one in self.components if any(isinstance(finding, RetryNote) for finding in one.findings)]
 
     @property
     def headline(self) -> str:
-        """A one-line summary with the worst state and the components that are in it."""
         lead: str = self.state
         worst = [component for component in self.components if component.state == self.state]
         if self.state == "healthy" and self.retrying:
@@ -174,7 +166,6 @@ class Status:
         return f"{lead}: {', '.join(names)} ({count})"
 
     def document(self) -> dict[str, Any]:
-        """Return the status as a dict for JSON output."""
         return {
             "healthy": self.state == "healthy",
             "account": self.account,

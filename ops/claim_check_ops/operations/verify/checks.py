@@ -41,7 +41,6 @@ class Check:
 
     @property
     def holds(self) -> bool:
-        """Whether the check passed, meaning that the observed outcome is the expected one."""
         return self.found == self.expected
 
 
@@ -83,7 +82,6 @@ def run(checks: Sequence[Check], *, timeout: float) -> None:
 
 
 def delete_object(bucket: str, key: str, version_id: str | None) -> None:
-    """Delete an S3 object, or one version of it if ``version_id`` is given."""
     version: Any = {"VersionId": version_id} if version_id else {}
     shared().s3.delete_object(Bucket=bucket, Key=key, **version)
 
@@ -103,5 +101,4 @@ def error_text(error: Exception) -> str:
 
 
 def without_accounts(text: str) -> str:
-    """Replace AWS account IDs with ``ACCOUNT``, so that the text is safe to share."""
     return _ACCOUNT.sub("ACCOUNT", text)

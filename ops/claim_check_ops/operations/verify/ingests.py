@@ -47,7 +47,6 @@ class IngestTest:
         self.name = settings.name
 
     def checks(self) -> Iterator[Check]:
-        """Yield one check: that the test object's notification arrives and is applied to the ledger."""
         yield Check(self.name, "object", "applied", self._put())
 
     def _put(self) -> Steps:

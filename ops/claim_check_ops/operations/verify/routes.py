@@ -107,7 +107,6 @@ class Routes:
 
     @cached_property
     def _consumers(self) -> dict[str, Consumer]:
-        """Every deployed consumer, keyed by `_queue_id`."""
         consumers = Consumer.among(current_inventory().functions_and_workers())
         return {_queue_id(str(one.function.queue_url)): one for one in reversed(consumers)}  # the first name wins
 
@@ -132,13 +131,11 @@ class TopicTest:
         self.name = self._route.consumer.name
 
     def checks(self) -> Iterator[Check]:
-        """Yield one check: that the subscription's filter lets the event through, and the consumer completes it."""
         kind = "event bus" if is_event_bus(self._topic) else "topic"
         topic_name = re.split(r"[:/]", self._topic)[-1]
         yield Check(self.name, f"event to {kind} {topic_name}", "completed", self._publish())
 
     def clean_up(self, left: list[str]) -> None:
-        """Delete anything that the test event left behind in the consumer."""
         self._route.consumer.clean_up(left)
 
     def _publish(self) -> Steps:
@@ -173,11 +170,9 @@ class OutboxTest:
         self._has_unsent_payload = False
 
     def checks(self) -> Iterator[Check]:
-        """Yield one check: that the relay sends the event, and the consumer completes it."""
         yield Check(self.name, f"outbox row for {self._destination}", "completed", self._stage())
 
     def clean_up(self, left: list[str]) -> None:
-        """Delete the outbox row, and anything that the event left behind in the consumer."""
         self._route.consumer.clean_up(left)
         self._store.delete(self._key)
         if self._has_unsent_payload:

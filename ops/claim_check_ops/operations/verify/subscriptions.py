@@ -64,7 +64,6 @@ class SubscriptionResource:
 
 
 def subscriptions_in(stack: str) -> list[SubscriptionResource]:
-    """Return the subscription resources of a stack's pipelines."""
     subscriptions = []
     for resource in current_inventory().stack_resources(stack):
         pattern = _LOGICAL_IDS.get(resource["ResourceType"])
@@ -80,7 +79,6 @@ def subscriptions_in(stack: str) -> list[SubscriptionResource]:
 
 
 def subscriptions_to(topic: str) -> list[Subscription]:
-    """Return every subscription that could receive an event published to a topic or event bus."""
     if is_event_bus(topic):
         bus = _own_buses().get(topic, topic)
         return [target for rule in _rules(bus) if _may_match(rule) for target in _targets(rule, topic, bus)]

@@ -81,8 +81,6 @@ class MissingEvents:
 
 
 class InboxComparison:
-    """Compares the former inbox with the live one in a single pass, holding only the differing rows in memory."""
-
     def __init__(
         self, settings: ConsumerSettings, wanted: CompletedEvents, *, now: float, on_progress: Callable[[str], object]
     ) -> None:
@@ -127,7 +125,6 @@ class InboxComparison:
         return missing
 
     def _add_event(self, missing: MissingEvents, row: InboxRow, present: InboxRow | None) -> None:
-        """List an event either as one to send, or as left out with the reason."""
         if reason := _why_never(row, present) or self._why_not_unless_named(row, present):
             name = row.message_id or min(self._selection.event_ids.of(row), default=None)  # an erased row has no ID
             advice = self._how_to_repeat(row, present) + _how_to_repair_load(row, present)
@@ -266,7 +263,6 @@ def _without_position(row: InboxRow) -> InboxRow:
 
 
 def was_processed(row: InboxRow) -> bool:
-    """Return whether an event was completed rather than skipped."""
     return row.can_be_rerun and not row.was_skipped
 
 

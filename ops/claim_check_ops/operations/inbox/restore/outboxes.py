@@ -40,8 +40,6 @@ _GENERATED_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 class Route(NamedTuple):
-    """An outbox's table, and the name that the outbox has for the consumer's queue or topic."""
-
     table: str
     destination: str
 
@@ -72,7 +70,6 @@ class Route(NamedTuple):
 
 
 def routes_to(consumer: ConsumerSettings) -> set[Route]:
-    """Find the outboxes whose relays are in this account and Region."""
     inventory = current_inventory()
     inventory.reject_outdated(lambda function: function.mentions(consumer.bucket))
     inventory.report_unreadable(
@@ -126,7 +123,6 @@ class OutboxComparison(NamedTuple):
 def compare_with_outboxes(
     missing: MissingEvents, events: KeptMessages, *, is_named: bool, on_progress: Callable[[str], object]
 ) -> OutboxComparison:
-    """Read the outboxes that send to the consumer, and decide which events to leave to their relays."""
     if not (missing.rows or missing.left_out or missing.other_records):
         return OutboxComparison(missing)
     fifo = is_fifo(events.settings.queue_url)
@@ -147,7 +143,6 @@ def compare_with_outboxes(
 def _decide(
     missing: MissingEvents, unstaged: UnstagedEvents, unsent: Mapping[str, OutboxRow], *, fifo: bool
 ) -> OutboxComparison:
-    """Leave out the events that the relay sends in another form or that must wait for it, and note absent ones."""
     reasons = _restaged_differently(unstaged)
     held_back = _waiting_for_relay(missing, set(reasons), unsent) if fifo else set()
     to_send_later = held_back - unsent.keys()
@@ -187,7 +182,6 @@ def _restaged_differently(unstaged: UnstagedEvents) -> dict[str, str]:
 
 
 def _still_to_send(routes: Collection[Route], events: KeptMessages) -> dict[str, OutboxRow]:
-    """Return the unsent outbox rows of the events that the live inbox hasn't completed, by their inbox keys."""
     unsent = {key: row for route in routes for key, row in route.unsent_rows(events.settings.consumer)}
     received = events.inbox.rows([*unsent]) if unsent else {}
     return {key: row for key, row in unsent.items() if key not in received or not received[key].is_completed}

@@ -144,8 +144,6 @@ def restore_records(records: Sequence[InboxRow], events: KeptMessages, *, dry_ru
 
 
 class RecoveryPlanner(RerunPlanner):
-    """Decides which messages to resend after a database was restored from a backup."""
-
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.row is not None and message.row.is_completed:
             return Planned(message, "stay", None, *ALREADY_COMPLETED)
