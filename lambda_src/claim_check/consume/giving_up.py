@@ -65,7 +65,9 @@ class DeadLetter:
     def if_undeliverable(self, task: Task, reason: Reason, row: InboxRow, *, delay: int) -> Outcome | None:
         """Give up a message whose failure is recorded, if SQS wouldn't deliver it after the handler's delay."""
         final = self.wait_limits.reason_to_give_up(task.delivery, delay, reason)
-        return final and self.after_attempt(task, replace(final, was_counted=True), row.released())
+        if final is None:
+            return None
+        return self.after_attempt(task, replace(final, was_counted=True), row.released())
 
     def was_skipped(self, _delivery: Delivery) -> bool:
         """Whether an operator has skipped a redelivered message that was rejected before."""

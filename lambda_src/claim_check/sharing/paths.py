@@ -93,7 +93,7 @@ class ReservedPaths(Paths):
     def note_retry(self) -> None:
         self._is_retrying = True
 
-    def reserve(self, path: Path, *, before_waiting: Callable[[], None], in_transaction: bool = False) -> None:  # noqa: ARG002 - unused
+    def reserve(self, path: Path, *, before_waiting: Callable[[], None]) -> None:
         names = _names_of(path)
         if not names:
             return

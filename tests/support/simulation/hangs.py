@@ -28,6 +28,7 @@ class Hangs:
         assert threading.current_thread() is threading.main_thread()
         self._hanging.set_result(function)
         wait(self._watchers)
+        wait(self._watchers)  # a tick has started the watcher by now
         self._hanging = Future()
         function.time_out()
 

@@ -18,6 +18,7 @@ from claim_check.spec.limits import LEASE_SLACK_SECONDS
 from claim_check.testing import run, run_batch, run_ingest, run_uploads
 from tests.support.harness import Fakes, documents
 from tests.support.ingest_world import DLQ, SETTINGS, IngestWorld
+from tests.support.serial_executor import HereAndNow
 from tests.support.worker_world import PATIENCE_SECONDS, wait_for
 
 
@@ -96,6 +97,36 @@ def test_a_quick_message_after_a_quick_one_makes_no_visibility_call(monkeypatch)
         world.send()
         world.deliver(consumer)
     assert world.faults.count("change_visibility") == 1
+
+
+def test_quick_messages_wake_no_other_thread_until_the_next_tick(monkeypatch):
+    submitted = []
+
+    class Pool(HereAndNow):
+        def submit(self, function):
+            submitted.append(function.__name__)
+
+    monkeypatch.setattr("claim_check.consume.batch.ThreadPoolExecutor", Pool)
+    world = Fakes()
+    consumer = world.consumer(one_message=True)
+    for _ in range(3):
+        world.send()
+        assert world.deliver(consumer) == []
+    assert submitted == ["_tick"]
+
+
+def test_the_visibility_of_an_unexpectedly_slow_message_is_shortened_while_it_runs():
+    world = Fakes()
+    shortened = threading.Semaphore(0)
+    seen = []
+    consumer = world.consumer(
+        lambda *_: seen.append(shortened.acquire(timeout=PATIENCE_SECONDS)), one_message=True, visibility_seconds=1080
+    )
+    for _ in range(2):
+        world.faults.on("change_visibility", shortened.release, when="after")
+        world.send()
+        world.deliver(consumer)
+    assert seen == [True, True]
 
 
 @pytest.mark.parametrize("one_message", [True, False])
