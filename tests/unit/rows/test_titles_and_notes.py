@@ -123,6 +123,10 @@ def test_empty_rows_among_the_data_lose_no_row(content, save):
         ("address\nMain St, Rome, Italy\nHigh St, Oslo, Norway\n", None),
         ("name\nAnn\nBo\nCy\na,b,c\nd,e,f\n", None),
         (",,city\na,b,Rome\nc,d,Oslo\n", None),
+        ("address\nMain St,Rome,Italy\nHigh St,Milan,Italy\n", None),
+        ("Name:,Age\nAnn,1\nBo,2\n\nday,text,amount\nmon,rent,1.50\n", None),
+        ("item,units\njam,3\nitem;units\ntea;2\nmilk;1\n", Stock),
+        ("item,units\n" + "jam,3\n" * 30 + "item;units\n" + "tea;2\n" * 60, Stock),
     ],
 )
 def test_lines_that_may_be_data_are_not_skipped_as_a_title(content, model):
