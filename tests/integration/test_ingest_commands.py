@@ -20,7 +20,7 @@ from claim_check.aws.wiring import ingester
 from claim_check.errors import Unavailable
 from claim_check.ingest import S3Ingester
 from claim_check.reconciliation.checkpoints import DynamoDbCheckpoint
-from claim_check.reconciliation.progress import Progress
+from claim_check.reconciliation.runs import Progress
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings
 from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, ledger_checkpoint_key

@@ -212,7 +212,7 @@ def test_send_and_verify_report_invalid_function_settings(project):
         functions.update_function_configuration(FunctionName=project.function, Environment={"Variables": before})
     for result, exit_code, beginning in [
         (by_variables, 3, f"Function {project.function} cannot start: InvalidSetting"),
-        (by_lookup, 2, "The consumer has invalid settings"),
+        (by_lookup, 2, f"{project.function} has invalid settings"),
         (verified, 2, f"{project.function} has invalid settings"),
     ]:
         assert (result.returncode, result.stderr[: len(beginning)]) == (exit_code, beginning)

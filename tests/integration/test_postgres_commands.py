@@ -28,7 +28,7 @@ from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres
-from claim_check_ops.operations.verify.events import TENANT
+from claim_check_ops.operations.verify.consumers import TENANT
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.text import iso
 from demo.waiting import wait_until

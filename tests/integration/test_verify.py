@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from claim_check_ops.local import EmbeddedAws
-from claim_check_ops.operations.verify.events import TENANT
+from claim_check_ops.operations.verify.consumers import TENANT
 from demo.deployment import Deployment, peek, variables_of
 from demo.verification import Verification
 from tests.integration.conftest import OutputsOf

@@ -10,7 +10,7 @@ import trustme
 
 from claim_check.sql import connecting as postgres
 from claim_check_ops.local.postgres import EmbeddedPostgres, programs_folder, server_user
-from claim_check_ops.operations.inbox.restore.same_inbox import sameness
+from claim_check_ops.operations.inbox.restore.recovery import sameness
 from tests.support.postgres_front import tls_front
 
 pytestmark = pytest.mark.slow

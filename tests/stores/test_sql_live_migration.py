@@ -17,7 +17,7 @@ from claim_check.sql import Connection, Database
 from claim_check.sql import connecting as postgres
 from claim_check.sql.migrations import is_pending, migrate, migrations
 from claim_check_ops.cli import app
-from claim_check_ops.operations.status.databases import pending_migrations
+from claim_check_ops.operations.status.collect import pending_migrations
 from demo.waiting import wait_until
 from tests.support.outbox_world import event_of
 from tests.support.sql_outbox_world import SqlWorld

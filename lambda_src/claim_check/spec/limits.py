@@ -36,7 +36,6 @@ SQS_MAX_IN_FLIGHT: Final = 120_000
 
 SQS_MAX_RETENTION_SECONDS: Final = 14 * 86_400
 
-SQS_MAX_QUEUE_NAME_LENGTH: Final = 80
 
 SQS_MAX_RECEIVE_COUNT: Final = 1000
 """The highest ``maxReceiveCount`` that a redrive policy allows."""

@@ -1,4 +1,4 @@
-"""Sends one HTTPS request to an untrusted URL.
+"""Sends one HTTPS request to an untrusted URL, using only the public IP addresses of its host.
 
 The request is made with urllib3 1.26 or 2, whichever is installed with boto3. This module adds an IP address check, a
 deadline for the whole request, and support for interim (1xx) responses.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import http.client
+import ipaddress
 import socket
 import ssl
 import threading
@@ -26,7 +27,6 @@ from urllib3.util.ssl_ import is_ipaddress
 from urllib3.util.ssl_match_hostname import CertificateError
 
 from claim_check.errors import Unavailable, retry_after_seconds
-from claim_check.webhooks.addresses import ForbiddenAddress, connect
 
 TIMEOUT_SECONDS: Final = 10.0
 """The time limit for the whole request, from the DNS lookup to the end of the response headers."""
@@ -42,6 +42,12 @@ _NO_RESOURCES: Final = frozenset({errno.EBUSY, errno.EMFILE, errno.ENFILE, errno
 
 _INVALID_SOCKET_OPTIONS: Final[list[tuple[int, int, int | bytes]]] = [(socket.SOL_SOCKET, -1, 0)]
 """urllib3 applies these only to a socket that it creates itself, which then fails before it connects anywhere."""
+
+_GLOBAL_UNICAST: Final = ipaddress.IPv6Network("2000::/3")
+"""The IPv6 global unicast range. Many addresses outside it translate to IPv4 addresses, including private ones."""
+
+_NO_ROUTE: Final = frozenset({errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.ENETUNREACH})
+"""What an IPv6 address raises in a function without IPv6. It mustn't hide another address's timeout or refusal."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,3 +236,34 @@ def _no_answer(error: Exception) -> Answer:
     if isinstance(cause, OSError) and cause.errno in local_errors:
         raise Unavailable(f"the function has no resources for the request: {cause.strerror}") from cause
     return Answer(type(cause).__name__)
+
+
+class ForbiddenAddress(Exception):
+    """The host name has no public IP address."""
+
+
+def connect(host: str, port: int, *, allow_private: bool, timeout: float) -> socket.socket:
+    """Connect to one of a host's allowed addresses. The name is resolved only once, which prevents DNS rebinding.
+
+    Raises:
+        ForbiddenAddress: The host has no allowed address, so no connection was attempted.
+        OSError: The name is unknown, or no address accepted the connection within its share of the timeout.
+    """
+    addresses = [str(address[0]) for *_, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)]
+    allowed = [address for address in addresses if allow_private or is_public(address)]
+    failure: OSError | None = None
+    for address in allowed:
+        try:
+            return socket.create_connection((address, port), timeout / len(allowed))
+        except OSError as error:
+            if failure is None or error.errno not in _NO_ROUTE:
+                failure = error
+    raise failure or ForbiddenAddress()
+
+
+def is_public(address: str) -> bool:
+    parsed = ipaddress.ip_address(address.partition("%")[0])
+    parsed = getattr(parsed, "ipv4_mapped", None) or parsed
+    if isinstance(parsed, ipaddress.IPv6Address):
+        return parsed.is_global and parsed in _GLOBAL_UNICAST and parsed.sixtofour is None
+    return parsed.is_global and not parsed.is_multicast

@@ -17,7 +17,7 @@ from claim_check_ops.operations.status.minute_cache import MinuteCache
 from claim_check_ops.operations.status.model import State, Status
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_stuck_after
-from claim_check_ops.shell.running_command import running_command
+from claim_check_ops.shell.suggestions import running_command
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
 
 _WATCH_SECONDS: Final = 5

@@ -10,8 +10,8 @@ from botocore.exceptions import BotoCoreError
 
 from claim_check.aws.session import shared
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.running_command import RunningCommand, running, running_command
 from claim_check_ops.shell.signals import exit_on_sigterm
+from claim_check_ops.shell.suggestions import RunningCommand, running, running_command
 
 
 def ui(

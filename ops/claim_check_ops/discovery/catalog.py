@@ -83,9 +83,9 @@ def one_name(**options: str | None) -> str | None:
     return next(iter(given.values()), None)
 
 
-def discover(environment: Mapping[str, str] = os.environ) -> Catalog:
+def discover(environment: Mapping[str, str] | None = None) -> Catalog:
     """Return the catalog for the running command. Pass ``{}`` to ignore the shell's variables."""
-    return Catalog(current_inventory(), environment)
+    return Catalog(current_inventory(), os.environ if environment is None else environment)
 
 
 @dataclass(frozen=True, slots=True)

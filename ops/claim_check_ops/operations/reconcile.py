@@ -14,8 +14,7 @@ from typing import Final
 from claim_check.aws.wiring import outbox_table, payload_reconciliation
 from claim_check.errors import ClaimCheckError, InvalidSetting, ReadRefused, Unavailable
 from claim_check.reconciliation import Finding
-from claim_check.reconciliation.progress import Progress
-from claim_check.reconciliation.runs import MemoryCheckpoint
+from claim_check.reconciliation.runs import MemoryCheckpoint, Progress
 from claim_check.reconciliation.unreceived import UnreceivedPayload
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ReconcilerSettings, RelaySettings

@@ -1,16 +1,26 @@
-"""Calculates the cost of a workload."""
+"""Calculates the cost of a workload, and finds the changes that would lower it."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
 
-from claim_check.spec.limits import DAY_SECONDS, GIB, KIB
+from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, SQS_MAX_BATCH_ENTRIES
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, MONTH_SECONDS
 
 if TYPE_CHECKING:
     from claim_check_ops.plan.workload import Workload
+
+if TYPE_CHECKING:
+    from claim_check_ops.plan.workload import Workload
+
+_LEAST_SHARE: Final = 0.01
+"""The smallest saving that is worth listing, as a fraction of the total cost."""
+
+_MAX_BATCHING_SECONDS: Final = 300
 
 
 def costs(work: Workload) -> dict[str, float]:
@@ -62,3 +72,66 @@ def _monitoring_per_month(work: Workload) -> float:
     metrics = work.consumers * assumed.CUSTOM_METRICS + (assumed.BUCKET_METRICS if work.in_s3 else 0)
     alarms = work.consumers * assumed.ALARM_METRICS
     return metrics * usd["CloudWatch metric month"] + alarms * usd["CloudWatch alarm metric month"]
+
+
+@dataclass(frozen=True, slots=True)
+class Saving:
+    """A configuration change, its precondition, and the USD per message that it would save on its own."""
+
+    change: str
+    condition: str
+    usd: float
+
+
+def savings(work: Workload) -> list[Saving]:
+    total = sum(costs(work).values())
+    found = [Saving(change, condition, total - sum(costs(then).values())) for change, condition, then in _changes(work)]
+    worthwhile = [saving for saving in found if saving.usd >= _LEAST_SHARE * total]
+    return sorted(worthwhile, key=lambda saving: saving.usd, reverse=True)
+
+
+def retention_advice(work: Workload) -> str:
+    """Return advice on which settings to change for a shorter retention.
+
+    The retention can't be set directly, because it's derived from several settings.
+    """
+    days = _short_retention_days(work)
+    advice = (
+        f"To get a {days}-day retention, set retention=Duration.days(1), dead_letter_retention=Duration.days(3), and "
+        "retention_terms=RetentionTerms(redrive_rounds=0)."
+    )
+    if work.consumers > 1:
+        advice += " This assumes an SNS topic; an event bus allows a shorter retention."
+    if work.retention_days < days:
+        advice += f" Even these settings do not reach the {work.retention_days}-day retention that you asked for."
+    return f"{advice} In a running pipeline, the change deletes older messages and payloads, so process them first."
+
+
+def _short_retention_days(work: Workload) -> int:
+    return assumed.SHORT_RETENTION_DAYS if work.consumers == 1 else assumed.SHORT_TOPIC_RETENTION_DAYS
+
+
+def _changes(work: Workload) -> Iterator[tuple[str, str, Workload]]:
+    if work.compression_ratio == 1:
+        ratio = assumed.JSON_COMPRESSION_RATIO
+        yield 'set compression="gzip"', f"payloads shrink {ratio}x", replace(work, compression_ratio=ratio)
+    days = _short_retention_days(work)
+    yield f"shorten the retention to {days} days", "fixes take under 3 days", replace(work, retention_days=days)
+    yield "set keep_messages=False", "you never rerun events", replace(work, keep_messages=False)
+    yield "set tracing=False", "you don't need traces", replace(work, tracing=False)
+    yield "use publish_batch", "you send 10 at a time", replace(work, publish_batch=SQS_MAX_BATCH_ENTRIES)
+    yield from _batch_changes(work)
+
+
+def _batch_changes(work: Workload) -> Iterator[tuple[str, str, Workload]]:
+    largest = replace(work, batch_size=SQS_MAX_BATCH_ENTRIES)
+    yield "set batch_size=10", "handler is thread-safe", largest
+    filled = replace(largest if work.batch_size == 1 else work, full_batches=True)
+    waiting = assumed.MAX_CONCURRENCY * filled.batch_size / work.rate  # each invocation gathers its own batch
+    if work.groups or waiting > _MAX_BATCHING_SECONDS:
+        return
+    wait = f"{max(1, waiting):.0f} s"
+    if work.batch_size > 1:
+        yield "set max_batching_window", f"thread-safe, {wait} wait", filled
+    elif filled.batch > largest.batch:
+        yield "set batch_size=10 and a window", f"thread-safe, {wait} wait", filled

@@ -1,4 +1,4 @@
-"""Calculates the limits on a workload's throughput."""
+"""Calculates the limits on a workload's throughput, and warns of the ceilings in ``docs/limits.md``."""
 
 from __future__ import annotations
 
@@ -6,14 +6,42 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from claim_check.dynamodb.message_compression import WRITE_UNIT_BYTES
+from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, INDEX_WRITES, MAX_CONCURRENCY, MOST_CONCURRENCY
+from claim_check_ops.shell.text import format_duration
 
 if TYPE_CHECKING:
     from claim_check_ops.plan.workload import Workload
+
+if TYPE_CHECKING:
+    from claim_check_ops.plan.workload import Workload
+
+_INDEX_WRITE_UNITS: Final[int] = OPEN_SHARDS * AWS["quotas"]["DynamoDB writes to a partition"]
+_TABLE_WRITE_UNITS: Final = 40_000
+_IN_FLIGHT_MESSAGES: Final = 120_000
+_FIFO_LOOKAHEAD_MESSAGES: Final = 120_000
+_QUEUE_RETENTION_SECONDS: Final = 4 * DAY_SECONDS
+_PIPELINES_IN_STACK: Final = 13
+_PIPELINES_WITH_DASHBOARD_STACK: Final = 6
+
+_FAILURE_INDEX_WRITES: Final = 48
+"""The write units in the inbox's index for a message that fails throughout the default ``retry_for`` of 15 minutes."""
+
+_OUTBOX_INDEX_WRITES: Final = 3
+"""An outbox row's index entry is written when the row is staged, leased, and sent."""
+
+_OUTBOX_ROW_BYTES: Final = 900
+"""The size of a pending outbox row, excluding its inline payload or its claim."""
+
+_OUTBOX_CLAIM_BYTES: Final = 500
+
+_RECONCILED_PER_DAY: Final = 29_000_000
+"""48 invocations of 810 seconds, with 0.29 of a vCPU, at 0.39 CPU seconds for 1,000 objects and one inbox."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,3 +101,87 @@ def _candidates(work: Workload) -> Iterator[Limit]:
             rate=work.groups / work.invocation_seconds(1),
             fix="use more groups",
         )
+
+
+def warnings(work: Workload) -> list[str]:
+    return [
+        f"Warning: {text}" for check in (_dynamodb, _sqs, _fifo_backlog, _reconciler, _stack) for text in check(work)
+    ]
+
+
+def _dynamodb(work: Workload) -> Iterator[str]:
+    row_units = work.inline * _outbox_units(work.inline_bytes) + work.in_s3 * _outbox_units(_OUTBOX_CLAIM_BYTES)
+    staged = _INDEX_WRITE_UNITS / (_OUTBOX_INDEX_WRITES * row_units)
+    if work.rate > staged:
+        has_large_rows = work.inline and _outbox_units(work.inline_bytes) > _outbox_units(_OUTBOX_CLAIM_BYTES)
+        fix = "lower inline_limit, or use several outboxes" if has_large_rows else "use several outboxes"
+        yield (
+            f"If you use a DynamoDB outbox, it throttles your own transactions above about {_rounded(staged)} events "
+            f"per second. Fix: {fix}."
+        )
+    failing = _INDEX_WRITE_UNITS / _FAILURE_INDEX_WRITES
+    if work.rate > failing:
+        yield (
+            f"If more than about {_rounded(failing)} messages per second fail, the inbox's index throttles the whole "
+            "pipeline. Fix: split the traffic across pipelines, or accept a backlog during an outage."
+        )
+    if (written := work.rate * units.row_writes(work)) > _TABLE_WRITE_UNITS:
+        yield (
+            f"Each inbox needs {written:,.0f} write units per second, and a table's default quota is "
+            f"{_TABLE_WRITE_UNITS:,}. Fix: request a quota increase."
+        )
+
+
+def _sqs(work: Workload) -> Iterator[str]:
+    if (in_flight := work.rate * work.invocation_seconds(work.batch)) > _IN_FLIGHT_MESSAGES:
+        yield (
+            f"About {_rounded(in_flight)} messages would be in flight, and a queue allows {_IN_FLIGHT_MESSAGES:,}. "
+            "Fix: split the traffic across pipelines."
+        )
+    if work.groups and work.groups > 1:
+        seconds = _FIFO_LOOKAHEAD_MESSAGES * work.groups / work.rate
+        if seconds < _QUEUE_RETENTION_SECONDS:
+            yield (
+                f"A blocked FIFO group reaches {_FIFO_LOOKAHEAD_MESSAGES:,} messages after {format_duration(seconds)}, "
+                "and then stops the other groups. Fix: use more groups, or unblock it sooner."
+            )
+
+
+def _fifo_backlog(work: Workload) -> Iterator[str]:
+    if work.batch_size == 1 or work.groups is None:
+        return
+    # At twice the rate, a backlog drains as fast as it grew. A group never uses more than one invocation.
+    needed = min(math.ceil(2 * work.rate * work.seconds), work.groups)
+    if needed > MAX_CONCURRENCY:
+        yield (
+            "In a backlog, SQS fills a FIFO batch from one group, so each invocation handles one message at a time. "
+            f"Catching up takes {needed:,} concurrent invocations, which replaces the figures for max_concurrency "
+            f"above. Fix: {concurrency_setting(needed)}."
+        )
+
+
+def _reconciler(work: Workload) -> Iterator[str]:
+    objects = work.rate * work.in_s3 * work.retention_days * DAY_SECONDS
+    if objects > _RECONCILED_PER_DAY:
+        yield (
+            f"If you use a Reconciler, it checks at most about {_rounded(_RECONCILED_PER_DAY / 1e6)} million of the "
+            f"bucket's {_rounded(objects / 1e6)} million objects a day. Fix: shorten the retention, or give several "
+            "reconcilers a prefix each."
+        )
+
+
+def _stack(work: Workload) -> Iterator[str]:
+    if work.consumers > _PIPELINES_WITH_DASHBOARD_STACK:
+        yield (
+            f"A stack holds {_PIPELINES_IN_STACK} pipelines, or {_PIPELINES_WITH_DASHBOARD_STACK} if their dashboards "
+            "are in a second stack. Fix: put any more in another stack."
+        )
+
+
+def _outbox_units(payload_bytes: float) -> int:
+    return math.ceil((_OUTBOX_ROW_BYTES + payload_bytes) / WRITE_UNIT_BYTES)
+
+
+def _rounded(number: float) -> str:
+    significant = float(f"{number:.2g}")
+    return f"{significant:,.0f}"

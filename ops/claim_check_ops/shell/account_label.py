@@ -6,7 +6,7 @@ from typing import Final
 from claim_check.aws.regions import region_of
 from claim_check.aws.session import shared
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.running_command import running_command
+from claim_check_ops.shell.suggestions import running_command
 
 _ACCOUNT: Final = re.compile(r"(?:/|::)(\d+)[/:]")
 

@@ -4,9 +4,10 @@ import os
 import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
 from typing import Any, Final
-
-from claim_check_ops.shell.running_command import running_command
 
 _COMPONENT: Final = frozenset({"--component", "--consumer", "--function", "--ingest", "--outbox", "--table"})
 """The options that select a component. ``--database`` is left out, because its URL can contain a password."""
@@ -92,3 +93,42 @@ def _option(flag: str, given: object) -> Iterator[str]:
 
 def _values(given: object) -> Sequence[object]:
     return given if isinstance(given, list | tuple) else [given]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunningCommand:
+    """The command that this process is running.
+
+    Attributes:
+        local: Whether it uses the emulator.
+        profile: The ``--profile`` that reaches the same account from another shell.
+        region: The ``--region`` to go with it.
+        options: The values of its own options, including defaults, under each of their flags.
+        cli: The top-level command group.
+    """
+
+    local: bool = False
+    profile: str | None = None
+    region: str | None = None
+    options: Mapping[str, object] = field(default_factory=dict)
+    cli: Any = None
+
+
+lookup_warnings = ContextVar[Collection[str]]("lookup_warnings", default=())
+"""The warnings so far about deployments that the current command leaves out. Its JSON repeats them."""
+
+_running: Final = [RunningCommand()]  # not a context variable, because every thread must see it, like the environment
+
+
+def running_command() -> RunningCommand:
+    """Return the running command. Outside of a command, it has no options."""
+    return _running[-1]
+
+
+@contextmanager
+def running(command: RunningCommand) -> Iterator[None]:
+    _running.append(command)
+    try:
+        yield
+    finally:
+        _running.remove(command)

@@ -3,7 +3,7 @@
 from claim_check import Claim, Event
 from claim_check.aws.wiring import stack_settings
 from claim_check.spec.object_keys import object_key
-from claim_check_ops.operations.verify.events import producer_with
+from claim_check_ops.operations.verify.consumers import producer_with
 from claim_check_ops.shell.aws import client
 from tests.aws.deployed_app import sha256, unique
 

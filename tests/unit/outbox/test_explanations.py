@@ -3,7 +3,7 @@
 import pytest
 
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, SendResult
-from claim_check.outbox.explanations import MAX_CHARACTERS, describe
+from claim_check.outbox.relay import MAX_CHARACTERS, describe
 
 BODY = '{"messageId":"o-1","payload":{"card":"4111 1111 1111 1111","pin":"9137"}}'
 MESSAGE = OutgoingMessage(body=BODY, attributes={"customer": MessageAttribute(data_type="String", value="ann")})

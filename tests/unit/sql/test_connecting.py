@@ -24,9 +24,8 @@ from claim_check.aws.wiring import inbox_table
 from claim_check.errors import InvalidSetting, Unavailable
 from claim_check.sql import Database
 from claim_check.sql import connecting as postgres
-from claim_check.sql.connecting import database
+from claim_check.sql.connecting import database, parse_url
 from claim_check.sql.migrations import migrate
-from claim_check.sql.url import parse_url
 
 
 @pytest.fixture(autouse=True)

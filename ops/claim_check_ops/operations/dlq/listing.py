@@ -35,8 +35,7 @@ from claim_check_ops.operations.events.advice import LOADED_TWICE, UPLOAD_AGAIN,
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import explained
-from claim_check_ops.shell.running_command import running, running_command
-from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.suggestions import running, running_command, suggest
 from claim_check_ops.shell.text import common_text, counted, format_duration, iso
 
 DEFAULT_SAMPLE: Final = 1000

@@ -21,8 +21,7 @@ from claim_check_ops.operations.events.advice import committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.originals import address_of, object_of_message
 from claim_check_ops.operations.events.row_views import row_document
-from claim_check_ops.shell.running_command import running_command
-from claim_check_ops.shell.suggestions import suggest_aws
+from claim_check_ops.shell.suggestions import running_command, suggest_aws
 from claim_check_ops.shell.text import counted, format_duration, format_size, iso
 
 Document = dict[str, Any]

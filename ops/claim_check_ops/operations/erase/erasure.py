@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain, islice, product
-from typing import Any, Final, TypeAlias, TypeVar, get_args
+from typing import Any, Final, Literal, TypeAlias, TypeVar, get_args
 from urllib.parse import urlsplit
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -21,9 +21,9 @@ from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check.inbox import Inbox, InboxReader, InboxRow, Status
 from claim_check.outbox.rows import OutboxRow, OutboxStore
 from claim_check.publish.parallel import ParallelCalls
-from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, WebhookSettings
+from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, RelaySettings, WebhookSettings
 from claim_check.spec.object_keys import is_name, key_hash, parse_object_key, tenant_prefix
-from claim_check.spec.tables import OutboxState, is_database_url
+from claim_check.spec.tables import OutboxState, inbox_key_of_hash, is_database_url
 from claim_check.states.query import idempotency_keys
 from claim_check.webhooks import delivery_id
 from claim_check.webhooks.table import DynamoDbEndpoints
@@ -40,7 +40,6 @@ from claim_check_ops.discovery.inventory import (
 from claim_check_ops.operations.dlq.inbox_copies import export_command
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.erase.messages import erase_messages
-from claim_check_ops.operations.erase.others import Kind, Owner, needed_payloads, owners_of
 from claim_check_ops.operations.erase.report import ErasureReport, note_payload, payloads_left, senders_locations
 from claim_check_ops.operations.events.lookup import END_OF_TIME, EventIds
 from claim_check_ops.operations.events.originals import object_of_row
@@ -57,6 +56,8 @@ _Row = TypeVar("_Row", InboxRow, OutboxRow)
 
 Store: TypeAlias = tuple[str, Iterator[int]]
 """A store's name, and an iterator that deletes one batch on each step and yields the number of items in it."""
+
+Kind = Literal["inbox", "outbox"]
 
 
 def prepare(report: ErasureReport, ids: Sequence[str], stack: str | None) -> Erasure:
@@ -486,3 +487,55 @@ def rejected_rows(
                 f"is unknown. If it is not received again, it expires at {iso(row.ttl)}. "
                 f"To check it: `{export_command(row, settings)}`"
             )
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Owner:
+    """The owner of some rows in a table: a consumer in an inbox, or a destination in an outbox."""
+
+    kind: Kind
+    table: str
+    name: str
+
+    def rows(self, keys: Collection[str]) -> Mapping[str, InboxRow | OutboxRow]:
+        store = inbox_table(self.table) if self.kind == "inbox" else outbox_table(self.table)
+        return store.rows(list(keys))
+
+
+def owners_of(functions: Iterable[DeployedFunction]) -> defaultdict[Owner, set[str]]:
+    functions = list(functions)
+    owners = defaultdict[Owner, set[str]](set)
+    for consumer in settings_of(ConsumerSettings, functions):
+        owners[Owner("inbox", consumer.inbox_table, consumer.consumer)].add(consumer.bucket)
+    for relay in settings_of(RelaySettings, functions):
+        for name, destination in relay.destinations.items():
+            owners[Owner("outbox", relay.table, name)].add(destination.producer.bucket)
+    return owners
+
+
+def needed_payloads(others: Mapping[Owner, Collection[str]], bucket: str, keys: Iterable[str]) -> dict[str, str]:
+    """Return the payload keys that must not be erased, because another consumer or outbox destination needs them.
+
+    ``others`` maps each consumer or destination outside the erasure to the buckets that it uses. The result maps each
+    needed key to the name of a consumer or destination that needs it.
+    """
+    parsed = {key: parts for key in keys if (parts := parse_object_key(key))}
+    needed: dict[str, str] = {}
+    for owner in sorted(owner for owner, buckets in others.items() if bucket in buckets):
+        row_keys = {
+            key: inbox_key_of_hash(consumer=owner.name, tenant_id=parts.tenant_id, id_hash=parts.id_hash)
+            for key, parts in parsed.items()
+        }
+        rows = owner.rows(row_keys.values())
+        needed |= {key: owner.name for key, row_key in row_keys.items() if _needs_payload(rows.get(row_key))}
+    return needed
+
+
+def _needs_payload(row: InboxRow | OutboxRow | None) -> bool:
+    """Return whether a row's event still needs its payload.
+
+    Even a completed event needs its payload, for reruns and for derived data.
+    """
+    if isinstance(row, InboxRow):
+        return row.status is not Status.ERASED
+    return row is not None and row.state != "DISCARDED"

@@ -12,19 +12,20 @@ from contextlib import suppress
 from dataclasses import replace
 from difflib import SequenceMatcher
 from functools import partial
-from itertools import islice
-from typing import Final
+from itertools import islice, product
+from typing import TYPE_CHECKING, Final
 
 from claim_check.aws import wiring
 from claim_check.errors import ClaimCheckError
+from claim_check.outbox.rows import own_destinations
+from claim_check.spec import tables
 from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, UNNAMED, Target, discover
 from claim_check_ops.discovery.components import Consumer, Ingest, Outbox
 from claim_check_ops.discovery.inventory import Inventory, WorkersUnknown, unreadable, why_unreadable
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.operations.find.consumers import ConsumerSearch
+from claim_check_ops.operations.find.consumers import ConsumerSearch, domain_ref_in
 from claim_check_ops.operations.find.files import read_files, stray_files
-from claim_check_ops.operations.find.outboxes import search_outbox
 from claim_check_ops.operations.find.reading import Reading
 from claim_check_ops.operations.find.results import NOT_RECEIVED, FoundEvent, Gap, SearchResult, is_named
 from claim_check_ops.shell.suggestions import suggest
@@ -36,6 +37,11 @@ _SAMPLE_ROWS: Final = 1000
 """The number of rows to sample from each inbox when suggesting other tenants."""
 
 _OTHER_TENANTS: Final = 5
+
+if TYPE_CHECKING:
+    from claim_check.outbox.rows import OutboxRow
+    from claim_check_ops.discovery.components import Outbox
+    from claim_check_ops.operations.find.reading import Reading
 
 
 def search(
@@ -230,3 +236,56 @@ def _matters_to_list(gap: Gap, selection: Selection) -> bool:
     if gap.hint == "location":
         return bool(selection.tenants)
     return gap.hint != "ingest"
+
+
+def search_outbox(reading: Reading, outbox: Outbox) -> list[FoundEvent]:
+    settings, name = outbox.settings, outbox.name
+    selection = reading.selection
+    rows: dict[str, OutboxRow] = {}
+
+    def add(row: OutboxRow) -> None:
+        reading.tenants_seen.add(row.tenant_id)
+        if (destinations is None or row.destination in destinations) and selection.has_outbox_row(row):
+            rows[row.key] = row
+
+    with reading.part(name, "the outbox") as meter:
+        store = wiring.outbox_table(settings.table)
+        destinations = own_destinations(store, settings)
+        keys = [
+            tables.outbox_key(destination=destination, tenant_id=tenant, id_hash=hashed)
+            for destination, tenant, hashed in product(
+                settings.destinations, selection.tenants, selection.event_ids.hashes
+            )
+        ]
+        for row in store.rows(keys).values():
+            add(row)
+        for state in ("FAILED", "PENDING"):  # read first, so that the row limit only cuts off finished rows
+            for row in meter.each(store.open_rows(state, destinations)):
+                add(row)
+        changed = store.changed_rows(after=reading.since or 0.0, tenants=selection.tenants, on_skipped=meter.add)
+        for row in meter.each(changed):
+            add(row)
+    reading.note_expiry(name, settings.ttl_seconds)
+    events = [_event(row, name, outbox.selector) for row in rows.values()]
+    return reading.in_range(name, events, command=suggest(*reading.any_time))
+
+
+def _event(row: OutboxRow, name: str, option: str) -> FoundEvent:
+    event = FoundEvent(
+        place=name,
+        kind="outbox",
+        time=max(row.updated_at, row.staged_at),
+        first_seen_at=row.staged_at,
+        state=row.state,
+        tenant_id=row.tenant_id,
+        event_type=row.event_type,
+        event_id=row.message_id,
+        size=row.payload_bytes,
+        domain_ref=domain_ref_in(row.body),
+        sqs_message_id=row.sqs_message_id,
+        row_key=row.key,
+    )
+    if event.finished:
+        return event
+    state = "PENDING" if row.state == "PENDING" else "FAILED"
+    return replace(event, reason=row.last_code, command=suggest("outbox list", state=state, selector=option))

@@ -6,24 +6,26 @@ import heapq
 import re
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import copy_context
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, ParamSpec, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, Self, TypeAlias, TypeVar
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws import wiring
 from claim_check.aws.account import is_not_found
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
-from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.errors import ClaimCheckError, InvalidSetting, Unavailable
 from claim_check.inbox import Status as RowStatus
 from claim_check.messages.delivery import queue_name
+from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check.outbox.rows import own_destinations
 from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
@@ -45,25 +47,27 @@ from claim_check_ops.operations.dlq.announcement import Running, running
 from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.events.lookup import some_completed_rows
 from claim_check_ops.operations.status import checks
-from claim_check_ops.operations.status.databases import locks, pending_migrations
 from claim_check_ops.operations.status.facts import (
     MAX_ROWS,
+    WINDOW,
     WINDOW_MINUTES,
     Alarm,
     EventSourceMapping,
     FailedRead,
     FunctionFacts,
+    Metrics,
     OutboxFacts,
     QueueFacts,
 )
-from claim_check_ops.operations.status.metrics import read_metrics
 from claim_check_ops.operations.status.minute_cache import once_a_minute
 from claim_check_ops.operations.status.model import Component, Finding, Status
 from claim_check_ops.shell import aws
-from claim_check_ops.shell.text import iso
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import counted, iso
 
 if TYPE_CHECKING:
     from mypy_boto3_cloudwatch import CloudWatchClient
+    from mypy_boto3_cloudwatch.type_defs import MetricDataQueryTypeDef
     from mypy_boto3_sqs import SQSClient
 
     from claim_check.inbox import InboxRow
@@ -91,6 +95,16 @@ _Arguments = ParamSpec("_Arguments")
 _Value = TypeVar("_Value")
 
 _THREADS: Final = 16
+
+_WAITS: Final = b"""
+    SELECT extract(epoch FROM pg_postmaster_start_time())::text,
+        waiting.pid, holder.pid, holder.usename, holder.application_name
+    FROM pg_stat_activity AS waiting
+    CROSS JOIN unnest(pg_blocking_pids(waiting.pid)) AS blocking (pid)
+    JOIN pg_stat_activity AS holder ON holder.pid = blocking.pid
+    WHERE waiting.datname = current_database() AND starts_with(waiting.application_name, 'claim-check')
+        AND waiting.query_start < now() - %s * interval '1 second' AND cardinality(pg_blocking_pids(holder.pid)) = 0
+"""
 
 
 class ParallelReads:
@@ -557,3 +571,162 @@ def _address(table: str) -> str:
 
 def _variable_values(deployments: _Deployments) -> set[str]:
     return {value for one in deployments for value in one.function.variables.values()}
+
+
+# --- Metrics ---------------------------------------------------------------------------------------------------------
+
+
+class _Query(NamedTuple):
+    namespace: str
+    metric: str
+    statistic: Literal["Sum", "Maximum"]
+    dimension: str
+    value: str
+
+
+def read_metrics(
+    cloudwatch: CloudWatchClient, functions: Sequence[str] = (), *, queue: str = "", dlq: str = "", service: str = ""
+) -> Metrics:
+    errors = {name: _Query("AWS/Lambda", "Errors", "Sum", "FunctionName", name) for name in functions}
+    dropped = {
+        name: _Query("AWS/Lambda", "RecursiveInvocationsDropped", "Sum", "FunctionName", name) for name in functions
+    }
+    others = {
+        "sent": _queue_query("NumberOfMessagesSent", "Sum", queue),
+        "deleted": _queue_query("NumberOfMessagesDeleted", "Sum", queue),
+        "received": _queue_query("NumberOfMessagesReceived", "Sum", queue),
+        "empty_receives": _queue_query("NumberOfEmptyReceives", "Sum", queue),
+        "oldest_age": _queue_query("ApproximateAgeOfOldestMessage", "Maximum", queue),
+        "visible": _queue_query("ApproximateNumberOfMessagesVisible", "Maximum", queue),
+        "in_flight": _queue_query("ApproximateNumberOfMessagesNotVisible", "Maximum", queue),
+        "dead": _queue_query("ApproximateNumberOfMessagesVisible", "Maximum", dlq),
+        "dead_lettered": _queue_query("NumberOfMessagesSent", "Sum", dlq),
+        "self_triggered": _Query(METRIC_NAMESPACE, Metric.SELF_TRIGGERED, "Sum", METRIC_DIMENSION, service),
+    }
+    named = {field: query for field, query in others.items() if query.value}
+    queries = (*errors.values(), *dropped.values(), *named.values())
+    minutes = once_a_minute(queries, lambda: _fetch(cloudwatch, queries))
+    return Metrics(
+        errors={name: minutes[query] for name, query in errors.items()},
+        dropped_invocations={name: minutes[query] for name, query in dropped.items()},
+        **{field: minutes[query] for field, query in named.items()},
+    )
+
+
+def _queue_query(metric: str, statistic: Literal["Sum", "Maximum"], queue: str) -> _Query:
+    return _Query("AWS/SQS", metric, statistic, "QueueName", queue)
+
+
+def _fetch(cloudwatch: CloudWatchClient, queries: Sequence[_Query]) -> dict[_Query, list[float]]:
+    """Return each query's per-minute values, from the start of the `WINDOW` to the last minute with data."""
+    by_id = {f"m{index}": query for index, query in enumerate(queries)}
+    now = datetime.now(UTC)
+    start = (now - WINDOW).replace(second=0, microsecond=0)
+    pages = cloudwatch.get_paginator("get_metric_data").paginate(
+        MetricDataQueries=[_request(query_id, query) for query_id, query in by_id.items()],
+        StartTime=start,
+        EndTime=now,
+        ScanBy="TimestampAscending",
+    )
+    by_minute = defaultdict[str, dict[int, float]](dict)
+    for page in pages:
+        for result in page["MetricDataResults"]:
+            if (code := result.get("StatusCode")) in {"InternalError", "Forbidden"}:
+                raise Unavailable(f"CloudWatch could not return {by_id[result['Id']].metric}: {code}")
+            for at, value in zip(result["Timestamps"], result["Values"], strict=True):
+                minute = (at - start) // timedelta(minutes=1)
+                by_minute[result["Id"]][minute] = value
+    return {query: _without_gaps(by_minute[query_id]) for query_id, query in by_id.items()}
+
+
+def _request(query_id: str, query: _Query) -> MetricDataQueryTypeDef:
+    return {
+        "Id": query_id,
+        "MetricStat": {
+            "Metric": {
+                "Namespace": query.namespace,
+                "MetricName": query.metric,
+                "Dimensions": [{"Name": query.dimension, "Value": query.value}],
+            },
+            "Period": 60,
+            "Stat": query.statistic,
+        },
+    }
+
+
+def _without_gaps(by_minute: Mapping[int, float]) -> list[float]:
+    last_minute = max(by_minute, default=-1)
+    return [by_minute.get(minute, 0.0) for minute in range(last_minute + 1)]
+
+
+# --- PostgreSQL ------------------------------------------------------------------------------------------------------
+
+
+class _Wait(NamedTuple):
+    """A waiting claim-check session, and the session that holds the lock at the head of the wait chain.
+
+    ``server`` is the PostgreSQL server's start time, which identifies the server.
+    """
+
+    server: str
+    waiting_pid: int
+    holder_pid: int
+    holder_user: str
+    holder_application: str
+
+
+def locks(*urls: str, seconds: float = 10) -> list[Component]:
+    """Return an entry for each server on which locks have blocked handlers for over ``seconds``.
+
+    Several URLs can reach the same database, as different users or through a proxy. Every URL is queried, because a
+    user can only see the waits of its own sessions.
+    """
+    with ThreadPoolExecutor() as pool:
+        waits = set(chain.from_iterable(pool.map(partial(_read_waits, seconds=seconds), urls)))
+    by_server = defaultdict[str, list[_Wait]](list)
+    for wait in waits:
+        by_server[wait.server].append(wait)
+    return [
+        Component(kind="database", name="PostgreSQL", findings=_holders(by_server[server]))
+        for server in sorted(by_server)
+    ]
+
+
+def _read_waits(url: str, *, seconds: float) -> list[_Wait]:
+    from claim_check.sql.connecting import database  # needs the optional psycopg package
+
+    try:
+        return [_Wait(*row) for row in database(url).execute(_WAITS, [seconds])]
+    except ClaimCheckError:  # other checks report an unreachable database, and Aurora DSQL has no locks
+        return []
+
+
+def _holders(waits: Iterable[_Wait]) -> list[Finding]:
+    """Report each session that holds a lock, starting with the one that blocks the most."""
+    counts = Counter(sorted((wait.holder_pid, wait.holder_user, wait.holder_application) for wait in waits))
+    return [
+        Finding(
+            f"{counted(waiting, 'transaction waits', 'transactions wait')} for a lock of "
+            f"process {pid} ({user}, {application or 'no application'})",
+            f"psql -c 'SELECT pg_terminate_backend({pid})'",
+        )
+        for (pid, user, application), waiting in counts.most_common()
+    ]
+
+
+def pending_migrations(urls: Iterable[str]) -> list[Component]:
+    with ThreadPoolExecutor() as pool:
+        if not any(pool.map(_is_pending, set(urls))):
+            return []
+    finding = Finding("a schema migration is pending", suggest("db migrate"), severity="note")
+    return [Component(kind="database", name="PostgreSQL", findings=[finding])]
+
+
+def _is_pending(url: str) -> bool:
+    from claim_check.sql.connecting import database  # needs the optional psycopg package
+    from claim_check.sql.migrations import is_pending
+
+    try:
+        return is_pending(database(url))
+    except ClaimCheckError:  # other checks report an unreachable database
+        return False

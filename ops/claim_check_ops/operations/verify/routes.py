@@ -21,8 +21,14 @@ from claim_check.spec.tables import outbox_key
 from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.inventory import current_inventory, unreadable, why_unreadable
 from claim_check_ops.operations.verify.checks import Check, NotTested, Steps
-from claim_check_ops.operations.verify.consumers import ConsumerTest, SentEvent
-from claim_check_ops.operations.verify.events import accepted_event, fields_matching, new_identity, producer_with
+from claim_check_ops.operations.verify.consumers import (
+    ConsumerTest,
+    SentEvent,
+    accepted_event,
+    fields_matching,
+    new_identity,
+    producer_with,
+)
 from claim_check_ops.operations.verify.subscriptions import Subscription, SubscriptionResource, subscriptions_to
 
 if TYPE_CHECKING:

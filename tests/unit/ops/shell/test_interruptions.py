@@ -6,7 +6,7 @@ from botocore.client import BaseClient
 from typer.testing import CliRunner
 
 from claim_check_ops.cli import app
-from claim_check_ops.shell.interruptions import ADVICE
+from claim_check_ops.cli.global_options import ADVICE
 from tests.support.scripted_aws import scripted_aws
 
 CHANGES = {

@@ -12,8 +12,7 @@ from botocore.stub import Stubber
 from claim_check_ops.local.function_output import FunctionOutput
 from claim_check_ops.local.monitoring import QueueMetrics
 from claim_check_ops.operations.dlq.role import ConsumerRole
-from claim_check_ops.operations.status.collect import unread_queues
-from claim_check_ops.operations.status.metrics import read_metrics
+from claim_check_ops.operations.status.collect import read_metrics, unread_queues
 from claim_check_ops.shell import aws
 from tests.support.harness import Fakes
 

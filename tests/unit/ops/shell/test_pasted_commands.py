@@ -15,8 +15,7 @@ import pytest
 from claim_check.errors import Unavailable
 from claim_check_ops.operations.status.checks import read_log, receive_from, revive_worker
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.running_command import RunningCommand, running
-from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.suggestions import RunningCommand, running, suggest
 from claim_check_ops.ui.formats import with_code
 from tests.support import status_world
 from tests.support.dlq_command import Command

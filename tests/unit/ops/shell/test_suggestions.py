@@ -11,8 +11,7 @@ from typer.main import get_command
 import claim_check_ops
 from claim_check_ops.cli import app
 from claim_check_ops.operations.status.checks import read_log
-from claim_check_ops.shell.running_command import RunningCommand, running
-from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.suggestions import RunningCommand, running, suggest
 from tests.support.status_world import Command, row
 
 CLI = get_command(app)
@@ -33,7 +32,7 @@ NOT_SUGGESTIONS = {
     "local/cloudformation.py: aws",
     "shell/suggestions.py: aws",
     "shell/suggestions.py: claim-check",
-    "ui/redrive_pages.py: dlq redrive",
+    "ui/dead_letter_pages.py: dlq redrive",
 }
 """Text that only resembles a suggestion, such as a remark on which command has an option."""
 

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Final, Literal
 
 from claim_check.aws import wiring
-from claim_check.errors import AccessDenied, InvalidSetting
+from claim_check.errors import AccessDenied, ClaimCheckError, InvalidSetting, ReadRefused
 from claim_check.inbox import InboxRow, InboxStore
 from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
@@ -24,7 +24,6 @@ from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLettere
 from claim_check_ops.operations.inbox.rerun import ALREADY_COMPLETED, CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.operations.inbox.restore.former import InboxComparison, MissingEvents
 from claim_check_ops.operations.inbox.restore.outboxes import OutboxComparison, compare_with_outboxes
-from claim_check_ops.operations.inbox.restore.same_inbox import sameness
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
 
@@ -64,6 +63,8 @@ _NOT_IN_OUTBOX: Final = (
     "listed, or they may be applied twice. Send those that were published without the outbox, or that your application "
     "will stage again with the same IDs. Fix: to leave events out, select the others with --type or --id"
 )
+
+Sameness = Literal["same", "different", "unknown"]
 
 
 def find_missing(former: str, wanted: CompletedEvents, events: KeptMessages) -> MissingEvents:
@@ -199,3 +200,37 @@ def _copy_records(records: Sequence[InboxRow], live: InboxStore) -> list[InboxRo
 
 def _needs_replacement(events: KeptMessages, message: DeadLetteredMessage) -> bool:
     return message.row is not None and message.is_conflict and message.row == events.replaced.get(message.row.key)
+
+
+def sameness(former: str, live: str) -> Sameness:
+    """Compare two inboxes, to which tunnels, proxies, secrets, and ARNs can give several names.
+
+    The result is unknown for a read replica, and for an ARN with the live table's name.
+    """
+    if former == live:
+        return "same"
+    if is_database_url(former) and is_database_url(live):
+        return _ask_servers(former, live)
+    return "unknown" if former.rpartition(":table/")[2] == live.rpartition(":table/")[2] else "different"
+
+
+def _ask_servers(former_url: str, live_url: str) -> Sameness:
+    from claim_check.sql.connecting import (
+        database,  # psycopg is optional
+        parse_url,
+    )
+    from claim_check.sql.other_database import IDENTITY
+
+    former = database(former_url)
+    live = database(live_url)
+    if former.dsql or live.dsql:  # there is no single server to ask, but the host name starts with the cluster's ID
+        clusters = {parse_url(url).options.get("host", "").lower().partition(".")[0] for url in (former_url, live_url)}
+        return "same" if len(clusters) == 1 else "different"
+    try:
+        identity = former.execute(IDENTITY.encode(), refused=ReadRefused)
+        ((is_replica,),) = former.execute(b"SELECT pg_is_in_recovery()", refused=ReadRefused)
+    except ClaimCheckError as error:
+        raise type(error)(f"--from: {error}") from None
+    if identity == live.execute(IDENTITY.encode(), refused=ReadRefused):
+        return "same"
+    return "unknown" if is_replica else "different"

@@ -7,8 +7,8 @@ import pytest
 from claim_check.inbox import ERASED
 from claim_check.settings import ForeignMessages
 from claim_check.spec.object_keys import object_key, tenant_prefix
+from claim_check_ops.operations.erase.erasure import Owner, needed_payloads
 from claim_check_ops.operations.erase.messages import erase_messages
-from claim_check_ops.operations.erase.others import Owner, needed_payloads
 from claim_check_ops.operations.erase.report import ErasureReport, note_payload, payloads_left, senders_locations
 from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_world import DAY, DlqWorld

@@ -2,7 +2,7 @@
 
 import pytest
 
-from claim_check_ops.operations.inbox.restore.same_inbox import sameness
+from claim_check_ops.operations.inbox.restore.recovery import sameness
 
 ARN = "arn:aws:dynamodb:us-east-1:111122223333:table/"
 DSQL = "postgresql://admin@{}.us-east-1.on.aws/postgres?auth=dsql"

@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.operations.verify import routes
 from claim_check_ops.operations.verify.checks import NotTested
-from claim_check_ops.operations.verify.events import accepted_event, fields_matching
+from claim_check_ops.operations.verify.consumers import accepted_event, fields_matching
 
 TOPIC = "arn:aws:sns:eu-west-1:111122223333:orders"
 BUS = "arn:aws:events:eu-west-1:111122223333:event-bus/orders"
