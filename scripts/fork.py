@@ -38,7 +38,7 @@ _FILES: Final = {
     "base": [
         *(f"claim_check.spec.{name}" for name in ("limits", "object_keys")),
         *(f"claim_check_cdk.base.{name}" for name in ("argument_types", "durations", "cdk_versions", "tokens")),
-        *(f"claim_check_cdk.base.{name}" for name in ("validation", "findings", "registry")),
+        *(f"claim_check_cdk.base.{name}" for name in ("registry", "validation", "findings")),
     ],
 }
 """Each file of the copy, and the modules whose definitions it gets, in that order."""

@@ -12,12 +12,10 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
-from aws_cdk import Stage
-
 from claim_check.spec.limits import SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.findings import report_at_synth
-from claim_check_cdk.base.registry import holder_of, shared_facts, shared_list
+from claim_check_cdk.base.registry import holder_of, shared_facts, shared_list, stage_of
 from claim_check_cdk.retention_plan import RetentionPlan, longest
 from claim_check_cdk.rules.template import render
 
@@ -26,7 +24,7 @@ _ARCHIVES: Final = ("GLACIER", "DEEP_ARCHIVE")
 
 def apply_rules(kind: str, part: Any, *, scope: Any = None, **facts: Any) -> None:
     """Have synthesis check a construct. ``facts`` are what the rules for its ``kind`` need, and no template shows."""
-    stage = Stage.of(scope or part)
+    stage = stage_of(scope or part)
     if (stage, kind, part, facts) not in shared_list(part, "parts"):
         shared_list(part, "parts").append((stage, kind, part, facts))
     if kind == "queue":
@@ -64,7 +62,7 @@ def _visibility_problems(part: Any, least: int) -> Iterator[str]:
 
 def _bucket_problems(part: Any) -> Iterator[str]:
     plan = longest(_final_plan(holder_of(queue), plan) for queue, plan in part.plans())
-    if plan is None or part.refusals() or Stage.of(part.bucket) is not Stage.of(part):
+    if plan is None or part.refusals() or stage_of(part.bucket) is not stage_of(part):
         return  # Each of these is reported by the construct itself.
     properties = _properties_of(part.bucket)
     for rule in properties.get("LifecycleConfiguration", {}).get("Rules", []):

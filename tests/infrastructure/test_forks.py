@@ -159,3 +159,14 @@ def test_the_visibility_factor_is_changed_in_the_construct_alone(fork, factor, r
     tested = pipeline(stack, queue=queue(stack, "Queue", function_timeout=TIMEOUT))
     assert tested.queue.visibility_timeout.to_minutes() == 3 * factor
     assert rules_broken_in(stack) == rules
+
+
+def test_constructs_share_their_facts_and_are_checked_in_a_stack_that_was_given_no_app(fork):
+    for source in (fork, package):
+        stack = cdk.Stack()
+        queue = source.MessageQueue(stack, "Queue")
+        package.MessageQueue(stack, "Watched", queue=queue.queue).count_archive(days(30))
+        rules = [s3.LifecycleRule(expiration=days(60))]
+        source.PayloadBucket(stack, "Bucket", lifecycle_rules=rules).retain_for(queue)
+        with pytest.raises(RuntimeError, match="must be at least 69 d"):
+            Template.from_stack(stack)

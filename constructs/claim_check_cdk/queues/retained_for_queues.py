@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Protocol, runtime_checkable
 
-from aws_cdk import Duration, Stage, Token
+from aws_cdk import Duration, Token
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
@@ -15,7 +15,7 @@ from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES, SQS_MAX_RETENTION_SEC
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, format_seconds
 from claim_check_cdk.base.findings import report_at_synth
-from claim_check_cdk.base.registry import holder_of, shared_facts, source_queue_of
+from claim_check_cdk.base.registry import holder_of, shared_facts, source_queue_of, stage_of
 from claim_check_cdk.base.tokens import known_seconds, lazy_number
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported, validate_at_synth
 from claim_check_cdk.retention_plan import RetentionPlan, longest
@@ -145,7 +145,7 @@ class RetainedForQueues(Construct):
         """
         self.retained_for.append((queue if isinstance(queue, PlannedQueue) else _PlainQueue(queue), terms))
         bucket = getattr(self, "bucket", None)
-        if isinstance(bucket, s3.Bucket) and Stage.of(bucket) is not Stage.of(self):
+        if isinstance(bucket, s3.Bucket) and stage_of(bucket) is not stage_of(self):
             apply_rules("retention", self, scope=bucket)  # This never runs if that stage was synthesized already.
 
     def _register(self, bucket: s3.IBucket) -> None:
@@ -208,7 +208,7 @@ class RetainedForQueues(Construct):
 
         def requirement() -> Iterator[str]:
             # A stage that encloses this construct will be checked later: the CDK synthesizes inner stages first.
-            if is_imported(bucket) or Stage.of(bucket) not in (*self.checked_stages, *self.node.scopes):
+            if is_imported(bucket) or stage_of(bucket) not in (*self.checked_stages, *self.node.scopes):
                 yield (
                     f"'{bucket.node.path}' is {'imported' if is_imported(bucket) else 'in another stage'}, so this app "
                     f"can't check its lifecycle rules. It must keep objects {objects} for at least "

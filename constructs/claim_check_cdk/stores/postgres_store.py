@@ -8,7 +8,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from urllib.parse import quote
 
-from aws_cdk import Stack, Stage, Token
+from aws_cdk import Stack, Token
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
@@ -17,7 +17,7 @@ from constructs import Construct, IConstruct
 from claim_check_cdk.base.acknowledgements import default_policy
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.findings import Severity, report
-from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.registry import Registry, stage_of
 from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.policies.service_access import refuse_foreign, with_key
@@ -346,7 +346,7 @@ class PostgresStore:
         all_users += [(user.node.path, user, None) for user in users]
         all_migrations += [(migration.node.path, migration, None) for migration in migrations]
         for (_, user, _), (_, migration, _) in product(all_users, all_migrations):
-            if Stage.of(user) is Stage.of(migration):  # The CDK allows no dependency between stages.
+            if stage_of(user) is stage_of(migration):  # The CDK allows no dependency between stages.
                 user.node.add_dependency(migration)
 
     def _grant_login(self, grantee: iam.IGrantable) -> iam.Grant:
