@@ -41,7 +41,7 @@ def test_the_example_handles_one_message_outlasts_an_outage_and_notifies(monkeyp
 def test_the_readme_gives_the_correct_number_of_days_for_the_default_payload_retention() -> None:
     queue = MessageQueue(cdk.Stack(), "Queue", function_timeout=cdk.Duration.minutes(3))
     (days,) = re.findall(r"rounded up: (\d+) d", queue.retention_plan().table())
-    assert re.findall(r"With the defaults, .*?\*\*(\d+) days\*\*", TEXT) == [days]
+    assert re.findall(r"with one redrive: \*\*(\d+) days\*\*", TEXT) == [days]
 
 
 def test_the_fifo_argument_creates_a_fifo_queue_and_its_dlq() -> None:

@@ -160,7 +160,7 @@ def test_aws_requests_carry_the_trace_header_for_lambda_loop_detection(pipeline)
         invocation = pipeline.consume()
     pipeline.consume()
     of_function = [headers for headers in requests if USER_AGENT in headers["User-Agent"]]
-    direct = {headers["X-Amz-Target"].partition(".")[2] for headers in requests if headers["User-Agent"] == USER_AGENT}
-    assert direct >= {"SendMessageBatch", "TransactWriteItems"}
+    operations = {headers.get("X-Amz-Target", "").partition(".")[2] for headers in of_function}
+    assert operations >= {"SendMessageBatch", "TransactWriteItems"}
     assert {headers.get("X-Amzn-Trace-Id") for headers in of_function} == {invocation.trace_id}
     assert not any("awscrt" in headers["User-Agent"] for headers in of_function)
