@@ -1,48 +1,7 @@
 """The claim-check pattern on SQS and S3: the runtime library.
 
-A basic pipeline needs only the modules in this folder, and these core packages:
-
-- `messages` defines events, their envelopes, and SQS deliveries.
-- `payloads` writes objects to S3, and verifies them as it reads them back.
-- `publish` and `consume` are the two ends of the queue. `consume` doesn't depend on a particular database.
-- `dynamodb` provides a handler's transaction in the default store.
-- `telemetry` emits logs, metrics, and spans.
-- `aws` is the only package that calls AWS. `aws.wiring` assembles the parts for the Lambda entry points in `handlers`.
-
-The other packages are optional, and are imported only when they're used: `sql`, `worker`, `rows`, `foreign`, `outbox`,
-`ingest`, `uploads`, `webhooks`, `states`, `dead_letters`, `reconciliation`, and `testing`. They can import the core.
-The modules in this folder, such as `settings`, `limits`, and `errors`, are shared with the CDK constructs.
-`stored_formats` reads the data that earlier releases stored.
-
-By default, each message has a process to itself. If you ask for a batch size or a concurrency, the messages of a batch
-share one process, on threads. The docstring of `consume` maps that package, and marks the parts that only threads need.
-
-To follow a message through a consumer in either mode, read these modules in order:
-
-1. `handlers` creates Lambda's entry point, ``consumer``, on first use. `aws.wiring.consumer` builds the object that it
-   calls, and `aws.wiring.inbox_table` chooses the store.
-2. `consume.batch` groups the messages, and reports failures to Lambda at the end.
-3. `consume.processor` takes the lease on one message, makes an attempt, and records the result.
-4. `consume.attempt` opens the payload, calls the handler through `handler.progress`, and commits the writes that
-   `dynamodb.transaction` has collected. `handler.repeats` decides when to call the handler again, and `handler.commit`
-   retries a throttled commit.
-5. `inbox.transitions` expresses the lease (``gate``) and the commit (``complete``) as changes to the inbox row.
-6. `dynamodb.inbox` turns those changes into conditional writes, and `dynamodb.client` sends them.
-
-For specific questions, start here::
-
-    Where is an event validated, before anything is written?       messages.event
-    When is a caller's file read?                                  payloads.handover
-    Where is a received message rejected?                          consume.acceptance
-    How are messages from other producers read?                    foreign.reading
-    How does a dropped file become an event?                       drops.notifications
-    Where is a duplicate recognized?                               inbox.gate
-    What does tx.get compare?                                      dynamodb.reads, handler.races
-    What is done for Django, SQLAlchemy, and Powertools loggers?   handler.frameworks
-    How is a load committed in batches?                            handler.loads.loads
-    What decides whether and when to retry?                        consume.failures
-    What removes the downloads of a killed process?                payloads.download_note
-    How does a publisher learn the outcome?                        states.reader
+Publish with `Producer`, write a handler against `Message` and `Transaction`, or use `PayloadStore` without a pipeline.
+To follow a message through a consumer, start at `handlers`, and then read `consume`.
 
 Each exported name is imported on first use. Errors that aren't exported here are in `claim_check.errors`.
 """

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
-from claim_check_cdk.base.validation import Mistakes
+from claim_check_cdk.base.arguments import checks_arguments
+from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.functions.claim_check_function import build_asset, is_for_emulator
 from claim_check_cdk.functions.function_options import is_supported_python
 from claim_check_cdk.rules.asset_platform import check_platform
@@ -15,7 +16,34 @@ from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.template import Templates
 
 
-def check_takes_layer(mistakes: Mistakes, function: lambda_.IFunction) -> None:
+@checks_arguments()
+class LibraryLayer(Construct):
+    """Adds the library and Powertools to a function of your own, as a Lambda layer. It needs no pipeline.
+
+    ::
+
+        LibraryLayer(stack, "Library", function=function)
+    """
+
+    def __init__(self, scope: Construct, construct_id: str, *, function: lambda_.Function) -> None:
+        """Build the layer for the function's runtime and architecture, and add it to the function.
+
+        Args:
+            scope: The parent construct, usually the function's stack.
+            construct_id: An ID that is unique within ``scope``.
+            function: A zip function that this app creates, with Python 3.11 or newer.
+
+        Raises:
+            InvalidSettingsError: The function can't use the layer.
+        """
+        super().__init__(scope, construct_id)
+        mistakes = Mistakes(describe(self))
+        check_takes_layer(mistakes, function, argument="function")
+        mistakes.raise_all()
+        add_library_layer(self, function, postgres=False)
+
+
+def check_takes_layer(mistakes: Mistakes, function: lambda_.IFunction, *, argument: str = "library_layer") -> None:
     """Record a mistake if the layer can't be added to a function."""
     if not isinstance(function, lambda_.Function):
         limit = "requires a function that this app creates, but this one is imported"
@@ -25,7 +53,8 @@ def check_takes_layer(mistakes: Mistakes, function: lambda_.IFunction) -> None:
         )
     else:
         return
-    mistakes.add("library_layer", True, limit, "leave it out, and package claim-check-sqs[runtime] with the function")  # noqa: FBT003 - True is the value to report
+    value = True if argument == "library_layer" else function.node.path
+    mistakes.add(argument, value, limit, "leave it out, and package claim-check-sqs[runtime] with the function")
 
 
 def add_library_layer(scope: Construct, function: lambda_.Function, *, postgres: bool) -> None:

@@ -51,7 +51,8 @@ def _encoded_quickly(document: object) -> str:
         if type(value) is Decimal and value.is_finite():
             numbers.append(str(value))
             return _GAP
-        if _is_collection(type(value)):  # which it remains, even if it's also a dataclass or a model
+        kind: type = type(value)
+        if _is_collection(kind):  # which it remains, even if it's also a dataclass or a model
             raise TypeError
         return simplified(value, mode="json")
 

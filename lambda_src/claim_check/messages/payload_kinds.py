@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final, NoReturn, TypeAlias
 
-from claim_check.errors import UnsupportedVersion, UntrustedReference
+from claim_check.errors import InvalidEnvelope, UnsupportedVersion, UntrustedReference
 from claim_check.messages.json_fields import (
     checked_object,
     dump,
@@ -70,6 +70,9 @@ class Claim:
             UnsupportedVersion: The claim uses a compression format that this version doesn't support.
         """
         fields = checked_object(parse_json(text), "payloadRef")
+        if "bucket" not in fields and not fields.keys().isdisjoint({"payloadRef", "inline", "TopicArn"}):
+            kind = "an SNS notification" if "TopicArn" in fields else "a Producer's envelope"
+            raise InvalidEnvelope(f"body: {kind}, not a claim. Fix: pass the SQS record to PayloadStore.open_record")
         return from_reference(fields, compressed=is_compressed_reference(fields))
 
     def check_place(

@@ -6,6 +6,7 @@ import hashlib
 import io
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import ChecksumMismatch, Unavailable
@@ -14,6 +15,7 @@ from claim_check.payloads.objects import can_idle
 from claim_check.spec.limits import MIB
 
 if TYPE_CHECKING:
+    from claim_check.messages.payload_kinds import Inline
     from claim_check.payloads.checksums import Checksum
     from claim_check.payloads.objects import ByteStream
 
@@ -62,6 +64,12 @@ class Download:
         self._earlier_passes: dict[int, bytes] = {}
         """The SHA-256 of the bytes that each earlier pass returned, keyed by the position where that pass ended."""
         self._begin()
+
+    @staticmethod
+    def of(inline: Inline) -> Download:
+        """Serve an inline payload as if it were downloaded."""
+        body = partial(io.BytesIO, inline.content)
+        return Download(body(), length=inline.content_length, sha256=inline.sha256, fetch_again=body)
 
     @property
     def can_restart(self) -> bool:

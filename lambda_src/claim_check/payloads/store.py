@@ -1,12 +1,4 @@
-"""Stores payloads in S3 without a queue or a table, so that you can send their claims in any message.
-
-::
-
-    payloads = PayloadStore("acme-documents")
-    claim = payloads.put(Path("contract.pdf"), tenant_id="acme")  # claim.to_json() fits into any message
-    with payloads.open(claim) as stream:
-        ...
-"""
+"""Stores and reads payloads without a pipeline."""
 
 from __future__ import annotations
 
@@ -14,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.errors import InvalidSetting, PublishError, Unavailable
+from claim_check.errors import InvalidSetting, PublishError, Unavailable, UntrustedReference
 from claim_check.messages.event import Content, Event, Id, guess_content_type, id_text
-from claim_check.messages.payload_kinds import Claim
+from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.payloads.decompression import payload_body
 from claim_check.payloads.download import Download
@@ -28,6 +20,7 @@ from claim_check.spec.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
 from claim_check.spec.wire_format import Compression
 
 if TYPE_CHECKING:
+    from claim_check.messages.envelope import Envelope
     from claim_check.payloads.objects import ByteStream, ObjectStore
 
 EVENT_TYPE: Final = "Payload"
@@ -145,13 +138,58 @@ class PayloadStore:
         if not isinstance(claim, Claim):
             raise TypeError(f"claim: of type {type(claim).__name__}. Fix: read JSON with Claim.from_json(text)")
         claim.check_place(bucket=self.bucket, tenant_id=id_text(tenant_id))
+        payload = self._download(claim)
+        with verified(payload), open_stream(payload) as stream:
+            yield stream
 
+    @contextmanager
+    def open_record(self, record: Any, *, tenant_id: Id | None = None) -> Iterator[tuple[Envelope, VerifiedStream]]:
+        """Open the event that a `Producer` sent in an SQS message, for use in a ``with`` statement.
+
+        The whole payload is verified before the block starts, so your code never acts on damaged content. A payload
+        over 1 MiB is kept in a temporary file until the block ends.
+
+        Args:
+            record: An item of a Lambda event's ``Records``, an ``SQSRecord`` from Powertools, or an item of the
+                ``Messages`` that ``receive_message`` returns. It can have come through a topic or an event bus.
+            tenant_id: Open the event only if it belongs to this tenant. By default, any tenant is allowed.
+
+        Yields:
+            The event's `Envelope`, and its payload as a `VerifiedStream`.
+
+        Raises:
+            InvalidEnvelope, UnsupportedVersion: The message isn't from a `Producer`, or is from a newer one.
+            UntrustedReference: The event is another tenant's, or it points to another bucket or event's payload.
+            ChecksumMismatch: The content doesn't match the claim.
+            MissingPayload, AccessDenied, Unavailable: S3 didn't return the object, or the temporary file doesn't fit.
+            TypeError: ``record`` isn't one SQS message.
+        """
+        from claim_check.payloads.records import envelope_in  # shortens the cold start of those who only put and open
+
+        envelope = envelope_in(record)
+        if tenant_id is not None and envelope.tenant_id != id_text(tenant_id):
+            raise UntrustedReference("tenantId: belongs to another tenant")
+        content = envelope.payload
+        if isinstance(content, Inline):
+            payload = Payload(Download.of(content), content_type=content.content_type)
+        else:
+            assert isinstance(content, Claim)  # noqa: S101 - a producer's claims all have a checksum
+            content.check_place(
+                bucket=self.bucket,
+                tenant_id=envelope.tenant_id,
+                event_type=envelope.event_type,
+                idempotency_key=envelope.idempotency_key,
+            )
+            payload = self._download(content)
+        with verified(payload), open_stream(payload) as stream:
+            payload.spool()
+            yield envelope, stream
+
+    def _download(self, claim: Claim) -> Payload:
         @credential_errors_as(Unavailable)
         def fetch() -> ByteStream:
             stored = self._objects.open(bucket=claim.bucket, key=claim.key, version_id=claim.version_id)
             return payload_body(stored, claim.content_length)
 
         download = Download(fetch(), length=claim.content_length, sha256=claim.sha256, fetch_again=fetch)
-        payload = Payload(download, content_type=claim.content_type)
-        with verified(payload), open_stream(payload) as stream:
-            yield stream
+        return Payload(download, content_type=claim.content_type)
