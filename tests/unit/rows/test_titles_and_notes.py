@@ -9,6 +9,7 @@ from decimal import Decimal
 import pytest
 
 from claim_check import FileFormat
+from tests.support.replacements import ROWS, Negative, ReplacementWorld
 from tests.support.rows import error_of, opened, read, read_with_rejects
 from tests.unit.rows.test_guesses import formats_in
 
@@ -179,3 +180,21 @@ def test_a_note_that_was_read_as_a_row_leaves_the_earlier_rows_of_a_load_unchang
     content = "item;day;price\ntea;01/02/2026;1,250\njam;13/02/2026;2,5\n;;\nSource: the till;;\n"
     *rows, note = hashed_by_a_load(content, format=FileFormat(footer_rows=0))
     assert (hashed_by_a_load(content), note[0].item) == (rows, "Source: the till")
+
+
+@pytest.mark.parametrize("stops_at, outcome", [("jam", "completed"), ("Page 1", "dead-lettered")])
+def test_a_load_resumes_only_if_it_has_committed_no_note_as_a_row(tmp_path, stops_at, outcome):
+    def loading(stated, stops_at=None):
+        def save(rows, tx):
+            if rows[0].item == stops_at:
+                raise Negative
+            tx.put(ROWS, {"id": rows[0].item})
+
+        return lambda message, tx: tx.load(message.rows(Stock, max_rejects=2, format=stated), save, 1)
+
+    content = b"item,units\ntea,2\njam,3\n,\nSource: the till,\nPage 1,\n"
+    world = ReplacementWorld(tmp_path, loading(FileFormat(footer_rows=0), stops_at))  # as 0.21 read notes
+    world.fail(content)
+    world.handler = loading(None)
+    assert world.replace(content).outcome == outcome
+    assert (world.written()["tea"], world.written()["jam"]) == (1, 1)
