@@ -198,3 +198,7 @@ def test_a_load_resumes_only_if_it_has_committed_no_note_as_a_row(tmp_path, stop
     world.handler = loading(None)
     assert world.replace(content).outcome == outcome
     assert (world.written()["tea"], world.written()["jam"]) == (1, 1)
+
+
+def test_the_stated_footer_of_an_empty_report_is_not_taken_for_a_header():
+    assert read("sku\n\nEnd of report\n", format=FileFormat(footer_rows=1)) == []
