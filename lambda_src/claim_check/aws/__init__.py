@@ -1,1 +1,1 @@
-"""Adapters for AWS's services and for Powertools. `session` creates the clients, and `wiring` assembles everything."""
+"""Adapts S3, SQS, SNS, and the other services to the library. Start at `wiring`, which assembles the parts."""

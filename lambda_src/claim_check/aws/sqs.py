@@ -32,7 +32,6 @@ class SqsQueue:
         self._polling = polling or client
 
     def send_batch(self, queue_url: str, messages: Sequence[OutgoingMessage]) -> list[SendResult]:
-        """Send the messages in one ``SendMessageBatch`` call."""
         self._check_region(queue_url, PublishError)
         entries: list[Any] = [{"Id": str(index), **_entry(message)} for index, message in enumerate(messages)]
         with trace_context_kept(messages):
@@ -54,7 +53,6 @@ class SqsQueue:
     def receive_batch(
         self, queue_url: str, *, count: int, wait_seconds: int, visibility_seconds: int, attempt_id: str | None
     ) -> list[Delivery]:
-        """Receive messages in one ``ReceiveMessage`` call."""
         self._check_region(queue_url, ReceiveRefused)
         attempt: dict[str, Any] = {}
         if attempt_id is not None:

@@ -107,10 +107,6 @@ def _assume(clients: Clients, role: str, tenant_id: str, policy: str) -> Mapping
 
     This runs while an S3 request is being signed. botocore errors from STS are converted to the library's errors, so
     that they aren't mistaken for S3 errors.
-
-    Raises:
-        AccessDenied: STS denied the request.
-        Unavailable: STS throttled the request, failed, or didn't respond, or this process's credentials have lapsed.
     """
     sts: STSClient = clients.client("sts")
     session = f"tenant-{tenant_id}"[:64]  # CloudTrail records this name with each request

@@ -1,1 +1,1 @@
-"""The message types: the published `Event`, its `Envelope` in the queue, and each `Delivery` to a consumer."""
+"""Defines events, their envelopes, and SQS deliveries. Start at `event` and `envelope`."""

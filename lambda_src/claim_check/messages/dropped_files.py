@@ -55,7 +55,6 @@ def event_of(
 
 
 def location_of(claim: UnverifiedClaim, locations: Sequence[DropLocation]) -> DropLocation:
-    """Return the ``load_from`` location that contains a file, or raise `UntrustedReference`."""
     for location in locations:
         if location.contains(claim.bucket, claim.key):
             return location
@@ -80,9 +79,6 @@ def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[Dro
     """Return the claim of the uploaded file whose payload ``dlq replace`` has replaced, or None for other messages.
 
     The claim lets the handler still see the original object key.
-
-    Raises:
-        PermanentError: The message names a file that doesn't belong to its event.
     """
     note = delivery.replacement_note if locations else None
     if not note or "payloadRef" not in note:

@@ -100,7 +100,6 @@ def header(envelope: Envelope) -> dict[str, Any]:
 
 
 def payload_document(payload: Payload) -> dict[str, Any]:
-    """Return the ``inline`` or ``payloadRef`` field for a payload, as a dict with one entry."""
     if isinstance(payload, PinnedClaim):
         return {"payloadRef": _pinned_reference(payload)}
     if isinstance(payload, UnverifiedClaim):
@@ -125,7 +124,6 @@ def _pinned_reference(claim: PinnedClaim) -> dict[str, Any]:
 
 
 def is_pinned_reference(fields: object) -> bool:
-    """Return whether a ``payloadRef`` describes a `PinnedClaim`."""
     return isinstance(fields, dict) and _PINNED_ETAG in fields
 
 

@@ -49,7 +49,6 @@ def dump(document: Any) -> str:
 
 
 def parse_json(text: str) -> Any:
-    """Parse a message's body, or raise `InvalidEnvelope`."""
     try:
         return json.loads(text)
     except (ValueError, RecursionError):
@@ -57,7 +56,6 @@ def parse_json(text: str) -> Any:
 
 
 def sha256_field(fields: Mapping[str, Any], name: str) -> str:
-    """Return a claim's hash field, in lowercase."""
     sha256 = text_field(fields, name).lower()
     if re.fullmatch("[0-9a-f]{64}", sha256, re.ASCII) is None:
         raise InvalidEnvelope(f"payloadRef.{name}: not 64 hexadecimal digits")
@@ -65,7 +63,6 @@ def sha256_field(fields: Mapping[str, Any], name: str) -> str:
 
 
 def checked_object(value: Any, field: str) -> dict[str, Any]:
-    """Return a value that must be a JSON object."""
     if not isinstance(value, dict):
         raise InvalidEnvelope(f"{field}: expected an object")
     return value
@@ -83,7 +80,6 @@ def checked_unicode(value: Any, name: str) -> str:
 
 
 def text_field(fields: Mapping[str, Any], name: str) -> str:
-    """Return a required string field."""
     value = checked_unicode(fields.get(name), name)
     if not 1 <= len(value) <= TEXT_MAX_LENGTH:
         raise InvalidEnvelope(f"{name}: expected 1 to {TEXT_MAX_LENGTH} characters")
@@ -106,7 +102,6 @@ def name_field(fields: Mapping[str, Any], name: str) -> str:
 
 
 def integer_field(fields: Mapping[str, Any], name: str, *, default: int | None = None) -> int:
-    """Return a nonnegative integer field, which is required unless it has a ``default``."""
     value = int_if_whole(fields.get(name))
     if value is None:
         value = default

@@ -186,7 +186,6 @@ class BinaryInline(Inline):
 
 
 def inline_of(content: bytes, content_type: str) -> Inline:
-    """Wrap bytes as an inline payload, using `BinaryInline` if they aren't UTF-8."""
     try:
         return Inline(content_type=content_type, body=content.decode())
     except UnicodeDecodeError:
@@ -249,12 +248,10 @@ Payload: TypeAlias = Inline | Claim | UnverifiedClaim
 
 
 def compression_of(payload: Payload) -> Compression | None:
-    """Return a payload's compression format, or None if it isn't compressed."""
     return payload.compression if isinstance(payload, Claim) else None
 
 
 def to_reference(claim: Claim) -> dict[str, Any]:
-    """Convert a claim to the fields of a ``payloadRef``."""
     reference: dict[str, Any] = {"bucket": claim.bucket, "key": claim.key}
     if claim.version_id is not None:
         reference["versionId"] = claim.version_id
@@ -274,7 +271,6 @@ def is_compressed_reference(fields: object) -> bool:
 
 
 def from_reference(fields: Mapping[str, Any], *, compressed: bool) -> Claim:
-    """Convert the fields of a ``payloadRef`` to a claim."""
     if compressed and fields.get("compression") != GZIP:
         raise UnsupportedVersion(f"payloadRef.compression: unknown; this library reads {GZIP}")
     length = integer_field(fields, UNCOMPRESSED_LENGTH if compressed else "contentLength")

@@ -1,7 +1,4 @@
-"""Stores payloads in S3 with conditional, checksummed writes and verified reads.
-
-`PayloadStore` offers this storage on its own, without a queue or a table.
-"""
+"""Writes payloads to S3 once, and verifies them as they're read. Start at `writer` and `download`."""
 
 from __future__ import annotations
 

@@ -22,8 +22,6 @@ class Checksum:
 
 
 class Running(Protocol):
-    """An incremental checksum, with the same interface as a `hashlib` hash."""
-
     def update(self, piece: bytes, /) -> object:
         """Add more bytes to the checksum."""
 

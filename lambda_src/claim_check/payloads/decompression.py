@@ -56,7 +56,6 @@ def is_compressed(stored: StoredObject) -> bool:
 
 
 def payload_length(stored: StoredObject) -> int:
-    """Return the uncompressed size of the payload in an object, in bytes."""
     if stored.metadata.get(METADATA_COMPRESSION) != GZIP:
         return stored.content_length
     try:

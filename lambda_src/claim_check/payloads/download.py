@@ -33,7 +33,6 @@ class Download:
     compared with the bytes returned earlier, so that `verified` covers every byte that was ever returned.
 
     Attributes:
-        length: The payload's size in bytes.
         position: The number of bytes read in the current pass.
         verified: Whether the current pass is complete, and the length and SHA-256 (or S3's checksum) matched.
         sha256: The content's SHA-256 in hexadecimal, or None until a pass is complete.
@@ -81,12 +80,7 @@ class Download:
         return self._body is not None and can_idle(self._body) and self.length <= _MAX_IDLE_BYTES
 
     def read(self, size: int) -> bytes:
-        """Read up to ``size`` bytes. An empty result means that the payload has been fully read and verified.
-
-        Raises:
-            ChecksumMismatch: The content doesn't match the claim.
-            MissingPayload, AccessDenied, Unavailable: S3 didn't return the object.
-        """
+        """Read up to ``size`` bytes. An empty result means that the payload has been fully read and verified."""
         if self.verified:
             return b""
         with self.waiting():

@@ -21,8 +21,6 @@ from claim_check.payloads.nested import NOT_FOR_PARSING, Schema, attributes_of, 
 from claim_check.spec.limits import MIB
 
 if TYPE_CHECKING:
-    from pydantic_core import SchemaValidator
-
     from claim_check.payloads.payload import Payload
 
 _FACTORS: Final = (2, 96)
@@ -153,7 +151,6 @@ _parser: Final = lru_cache(maxsize=256)(_Parser)
 
 
 def read_model(payload: Payload, model: Any) -> Any:
-    """Parse the whole payload as JSON, and validate it."""
     return _parser(model).read(payload)
 
 
@@ -170,7 +167,6 @@ def _has_inexact_float(document: str) -> bool:
 
 
 def _census(result: object) -> tuple[int, Counter[object]]:
-    """Count a result's strings, and each of its exact numbers."""
     strings = 0
     numbers: Counter[object] = Counter()
     for leaf in leaves_of(result):

@@ -31,7 +31,6 @@ def schemas_in(part: object, config: Schema | None = None) -> Iterator[tuple[Sch
 
 
 def fields_in(schema: Schema) -> Mapping[str, Schema]:
-    """Return the fields that a part of a core schema lists, by name."""
     if schema["type"] == "dataclass-args":
         return {field["name"]: field for field in schema["fields"]}
     return dict(schema["fields"]) if schema["type"] in {"model-fields", "typed-dict"} else {}

@@ -44,7 +44,6 @@ class StoredObject:
 
 
 def event_id_of(stored: StoredObject) -> str | None:
-    """Return the event ID in a payload's metadata, or None if it has none."""
     encoded = stored.metadata.get(METADATA_EVENT_ID)
     return None if encoded is None else unquote(encoded)
 
@@ -71,8 +70,6 @@ def can_idle(body: ByteStream) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class OpenedObject:
-    """An object that is open for reading: its metadata and its body."""
-
     info: StoredObject
     body: ByteStream
 
@@ -118,11 +115,7 @@ class ObjectReader(Protocol):
     def open(
         self, *, bucket: str, key: str, version_id: str | None = None, etag: str | None = None, checksum: bool = False
     ) -> OpenedObject:
-        """Start reading an object. Set ``checksum`` to request S3's checksum too.
-
-        Raises:
-            MissingPayload: The object or version doesn't exist, or ``etag`` doesn't match.
-        """
+        """Start reading an object, with S3's ``checksum`` if set. Raises `MissingPayload` where `head` returns None."""
 
 
 class ObjectStore(ObjectReader, Protocol):
@@ -143,12 +136,7 @@ class ObjectStore(ObjectReader, Protocol):
         content_type: str,
         metadata: Mapping[str, str],
     ) -> str | None:
-        """Write an object unless its key exists, and return its version ID, if any. S3 verifies the SHA-256.
-
-        Raises:
-            ObjectExists: The key already exists.
-            WriteConflict: Another write of that key was in progress.
-        """
+        """Write an object with this SHA-256, and return its version ID. Raises `ObjectExists` or `WriteConflict`."""
 
     def start_upload(self, *, bucket: str, key: str, content_type: str, metadata: Mapping[str, str]) -> str:
         """Start a multipart upload, and return its ID. The object doesn't exist until the upload is completed."""
@@ -164,12 +152,7 @@ class ObjectStore(ObjectReader, Protocol):
         content_length: int,
         sha256: str,
     ) -> UploadedPart:
-        """Upload a part, replacing any earlier part with the same number. S3 verifies the SHA-256.
-
-        Raises:
-            UploadGone: There is no such upload.
-            WriteConflict: Another operation on the upload was in progress.
-        """
+        """Upload or replace a part, whose SHA-256 S3 verifies. Raises `UploadGone` or `WriteConflict`."""
 
     def complete_upload_if_absent(
         self, *, bucket: str, key: str, upload_id: str, parts: Sequence[UploadedPart], content_length: int
@@ -191,12 +174,7 @@ class ObjectStore(ObjectReader, Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SignedPut:
-    """A presigned PUT request. It is valid until it expires, and only with exactly these headers.
-
-    Attributes:
-        url: The presigned URL. Treat it as a secret, because the upload needs no other credentials.
-        headers: The signed headers, which the client must send unchanged.
-    """
+    """A presigned PUT, valid only with exactly these headers. Its URL is a secret, as it needs no other credentials."""
 
     url: str = field(repr=False)
     headers: Mapping[str, str]
@@ -252,8 +230,6 @@ class ListedObject:
 
 
 class ObjectListing(Protocol):
-    """Lists the current objects of a bucket."""
-
     def pages(self, *, bucket: str, prefix: str = "", start_after: str = "") -> Iterator[Sequence[ListedObject]]:
         """Yield the objects whose keys sort after ``start_after``, in UTF-8 byte order, in pages of up to 1,000.
 

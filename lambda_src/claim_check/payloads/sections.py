@@ -96,7 +96,6 @@ class Section(io.RawIOBase):
         self._file.on_sent = on_sent
 
     def section(self, part: Part, stopped: threading.Event) -> Section:
-        """Return a file-like view of the bytes that make up one part of a multipart upload."""
         return Section(self._file, self.start + part.start, part.content_length, stopped=stopped)
 
     def first(self, length: int) -> Section:
@@ -106,7 +105,6 @@ class Section(io.RawIOBase):
         return True
 
     def seekable(self) -> bool:
-        """Return True, so that a failed request can be sent again."""
         return True
 
     def seek(self, offset: int, whence: int = os.SEEK_SET, /) -> int:
@@ -118,11 +116,6 @@ class Section(io.RawIOBase):
         return self._at
 
     def read(self, size: int = -1, /) -> bytes:
-        """Read up to ``size`` bytes, or all remaining bytes if ``size`` is negative.
-
-        Raises:
-            PublishError: The file became shorter while it was published, or the upload was stopped.
-        """
         if size < 0:
             return self.readall()
         piece = self.read_at(self._at, size)

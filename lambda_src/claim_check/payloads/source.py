@@ -55,7 +55,6 @@ class PayloadSource:
     compressible: bool = True
 
     def body(self) -> bytes | IO[bytes]:
-        """Return the request body, rewound to its start."""
         if self.section is None:
             return self.content or b""
         self.section.seek(0)
@@ -152,7 +151,6 @@ def _hash(
 
 
 def is_json_type(content_type: str) -> bool:
-    """Return whether a media type is ``application/json`` or ends in ``+json``."""
     media_type = content_type.partition(";")[0].strip().lower()
     return media_type == "application/json" or media_type.endswith("+json")
 

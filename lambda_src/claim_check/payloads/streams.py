@@ -39,8 +39,6 @@ _OWN_REFERENCES: Final = 2
 
 @dataclass(slots=True)
 class _History:
-    """A record of the library's earlier reads from a stream."""
-
     bytes_read: int = 0
     abandoned_at: int | None = None
     """The position at which a copy failed, or 0 if the stream has no position. None if no copy has failed."""
@@ -60,11 +58,6 @@ def copy_stream(stream: BinaryIO, copy: BinaryIO, *, max_bytes: int, pipe: Hasha
 
     Earlier reads are tracked for each file object, to detect a stream that was already consumed. A named pipe gets a
     new file object whenever it's opened, so pass a stable ID for it as ``pipe``.
-
-    Raises:
-        InvalidEvent: An earlier read has consumed some or all of the stream.
-        EventTooLarge: The stream has more than ``max_bytes``.
-        PublishError: A download ended early.
     """
     history = _history_of(stream) if pipe is None else _histories.setdefault(pipe, _History())
     start = _position(stream) or _download_position(stream)
@@ -112,7 +105,6 @@ def _is_empty_response(stream: BinaryIO) -> bool:
 
 
 def already_at_end(size: int, *, fix: str) -> InvalidEvent:
-    """Build the error for a non-empty file that is already at EOF."""
     return InvalidEvent(
         "payload",
         f"the file has {size} bytes but is already at EOF, so the payload would be empty",

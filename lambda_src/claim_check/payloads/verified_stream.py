@@ -163,7 +163,6 @@ def open_stream(payload: Payload) -> VerifiedStream:
 
 
 def payload_of(stream: VerifiedStream) -> Payload:
-    """Return the payload that a stream reads from."""
     return stream._payload  # noqa: SLF001 - private to users, not to this module
 
 
@@ -190,7 +189,6 @@ def _log_warning(warning: str) -> None:
 
 
 def reads_payload(stream: object) -> bool:
-    """Return whether an object is a binary stream that reads from a payload."""
     return isinstance(stream, io.BufferedReader) and isinstance(stream.raw, _Cursor)
 
 

@@ -109,26 +109,20 @@ class WatchedFile:
             )
 
 
-class FileWatcher:
-    """Records the state of the files that are published together."""
-
-    def __init__(self) -> None:
-        self._events_by_file: Counter[str] = Counter()
-
-    def watch(self, path: Path, file: Path | BinaryIO, content: Section | None) -> WatchedFile:
-        """Record the current state of the file at a path. ``content`` is None if the file doesn't exist."""
-        real_path = os.path.realpath(path)
-        self._events_by_file[real_path] += 1
-        if content is None:
-            return WatchedFile(file, real_path, self._events_by_file)
-        status = path.stat()
-        is_recent = time.time() - max(status.st_mtime, status.st_ctime) < _RECENT_SECONDS
-        hashed_bytes = content.length if is_recent else min(content.length, _START_BYTES)
-        sha256 = _hash_of_start(content, hashed_bytes)
-        is_complete = 0 < hashed_bytes == content.length and not may_be_unfinished(status)
-        return WatchedFile(
-            file, real_path, self._events_by_file, file_version(file), content.length, hashed_bytes, sha256, is_complete
-        )
+def watch(path: Path, file: Path | BinaryIO, content: Section | None, events_by_file: Counter[str]) -> WatchedFile:
+    """Record the current state of the file at a path, and count its event. ``content`` is None if it doesn't exist."""
+    real_path = os.path.realpath(path)
+    events_by_file[real_path] += 1
+    if content is None:
+        return WatchedFile(file, real_path, events_by_file)
+    status = path.stat()
+    is_recent = time.time() - max(status.st_mtime, status.st_ctime) < _RECENT_SECONDS
+    hashed_bytes = content.length if is_recent else min(content.length, _START_BYTES)
+    sha256 = _hash_of_start(content, hashed_bytes)
+    is_complete = 0 < hashed_bytes == content.length and not may_be_unfinished(status)
+    return WatchedFile(
+        file, real_path, events_by_file, file_version(file), content.length, hashed_bytes, sha256, is_complete
+    )
 
 
 def _hash_of_start(content: Section, length: int) -> str:

@@ -1,1 +1,1 @@
-"""Publishes events: puts each payload inline or in S3, and sends its message. Start with `producer`."""
+"""Publishes events: the payload first, and then the message. Start at `producer`."""

@@ -63,9 +63,6 @@ def to_event(invocation: object, *, message_id: str) -> Event:
 
     ``message_id`` is the default event ID. Pass Lambda's request ID, which stays the same when an asynchronous
     invocation is retried.
-
-    Raises:
-        InvalidEvent: A field is not valid; nothing was written.
     """
     document = read_object(invocation, known=(*FIELDS, *_PAYLOADS, "sensitive"))
     sensitive = document.get("sensitive") or False
@@ -107,7 +104,6 @@ def _check_charset(content: bytes, content_type: str) -> None:
 
 
 def to_answer(published: Published) -> dict[str, Any]:
-    """Build the function's response: the IDs, how the payload was delivered, and its length and hash."""
     return {
         "messageId": published.message_id,
         "idempotencyKey": published.idempotency_key,

@@ -255,7 +255,6 @@ class Preparation:
         return prepared.size + self.reserve_bytes
 
     def check_size(self, prepared: Prepared, slack: int = 0) -> None:
-        """Raise `InvalidEvent` if a message, plus ``slack`` bytes, is too large for the destination."""
         size = self.size(prepared) + slack
         if size > self.max_message_bytes:
             raise InvalidEvent(

@@ -1,1 +1,1 @@
-"""Lets an application look up the state of an event that it has published. Start with `reader.EventStates`."""
+"""Tells a publisher what became of an event. Start at `reader`."""
