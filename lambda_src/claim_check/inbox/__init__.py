@@ -61,7 +61,7 @@ writes, and `InboxRow` says what a row means. For what a crash leaves behind at 
 docs/internals/protocol.md#failure-windows.
 """
 
-from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge, may_take, taken
+from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge, may_take
 from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES
 from claim_check.inbox.rows import (
     ERASED,
@@ -81,6 +81,7 @@ from claim_check.inbox.store import (
     Refused,
     Taken,
     WriteRefused,
+    taken,
 )
 from claim_check.inbox.transitions import HeldLease, Inbox, Lease, NotTaken
 

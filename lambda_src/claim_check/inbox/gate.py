@@ -6,12 +6,10 @@ docs/internals/protocol.md#at-the-gate.
 
 from __future__ import annotations
 
-import dataclasses
 from enum import Enum, auto
 from typing import Final
 
 from claim_check.inbox.rows import InboxRow
-from claim_check.inbox.store import Taken
 
 UNLIMITED_ATTEMPTS: Final = 1_000_000_000
 
@@ -68,23 +66,6 @@ def may_take(  # noqa: PLR0911 - one return for each case of the protocol
             return another_message and lease_ended
         case "COMPLETED":
             return False
-
-
-def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
-    """Return the row as it's stored once the lease is taken. Its history and load position come from ``before``."""
-    if before is None:
-        return Taken(dataclasses.replace(wanted, attempts=1), interrupted=False)
-    row = dataclasses.replace(
-        wanted,
-        fingerprint=before.fingerprint,
-        attempts=before.attempts + 1,
-        attempts_spent=before.attempts_spent,
-        redriven=wanted.redriven or before.redriven,
-        last_code=before.last_code,
-        last_message=before.last_message,
-        first_seen_at=before.first_seen_at,
-    )
-    return Taken(row, interrupted=before.state == "IN_PROGRESS")
 
 
 def judge(row: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> Verdict:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Protocol
 
 from claim_check.errors import ConsumeError
@@ -26,6 +26,23 @@ class Taken:
 
     row: InboxRow
     interrupted: bool
+
+
+def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
+    """Return the row as it's stored once the lease is taken. Its history and load position come from ``before``."""
+    if before is None:
+        return Taken(replace(wanted, attempts=1), interrupted=False)
+    row = replace(
+        wanted,
+        fingerprint=before.fingerprint,
+        attempts=before.attempts + 1,
+        attempts_spent=before.attempts_spent,
+        redriven=wanted.redriven or before.redriven,
+        last_code=before.last_code,
+        last_message=before.last_message,
+        first_seen_at=before.first_seen_at,
+    )
+    return Taken(row, interrupted=before.state == "IN_PROGRESS")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -68,7 +68,7 @@ ONE_AT_A_TIME = """
 import gc, re, sys
 from pathlib import Path
 
-from claim_check.consume import allocator
+from claim_check.sharing import allocator
 from claim_check.sharing.permits import Permits
 from claim_check.payloads.room import Amount
 from claim_check.runtime import Deadline, Runtime
