@@ -42,7 +42,6 @@ class KnownFile(NamedTuple):
 
     @property
     def claim(self) -> PinnedClaim:
-        """The claim that points to the uploaded object."""
         return cast("PinnedClaim", self.event.payload)
 
     @property
@@ -70,7 +69,6 @@ class KnownFile(NamedTuple):
 
 
 def with_id(event: Envelope, identity: str) -> Envelope:
-    """Return a copy of an event with a different message ID and idempotency key."""
     return replace(event, message_id=identity, idempotency_key=identity)
 
 

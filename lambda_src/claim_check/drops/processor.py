@@ -44,8 +44,6 @@ class DropProcessor:
         alone: bool,
         on_lease: Callable[[HeldLease], object] | None = None,
     ) -> Outcome:
-        """Process a message. If it's about several files, process them one at a time."""
-
         def process(file: Reading[Envelope]) -> Outcome:
             event = file.content
             if event is not None and file.error is None and isinstance(event.payload, ComparedClaim):

@@ -131,7 +131,6 @@ def _number_text(value: float | Decimal) -> str:
 
 
 def from_dynamodb(item: Mapping[str, Any]) -> dict[str, Any]:
-    """Convert an item in DynamoDB's typed format to plain Python values."""
     return {name: _deserialized(value) for name, value in item.items()}
 
 
@@ -208,7 +207,6 @@ def query(
     start: Mapping[str, Any] | None = None,
     **options: Any,
 ) -> Iterator[dict[str, Any]]:
-    """Iterate over all items that match a key condition, beginning after the key ``start``."""
     request: dict[str, Any] = {"TableName": table, "KeyConditionExpression": condition, **options}
     if start:
         request["ExclusiveStartKey"] = to_dynamodb(start)
@@ -403,7 +401,6 @@ def transact(
 
 
 def _key_mismatch(error: ClientError | BotoCoreError, writes: Sequence[TableWrite]) -> str:
-    """Return a hint that names the primary key that each table would need, or '' if that isn't the problem."""
     if not isinstance(error, ClientError):
         return ""
     response: Any = error.response
@@ -430,7 +427,6 @@ def _key_schema(key: Mapping[str, Any]) -> str:
 
 
 def _rejected_write(error: ClientError | BotoCoreError, writes: Sequence[TableWrite], library_writes: int) -> str:
-    """Return a hint that says which write DynamoDB rejected and why, or '' if no write was at fault."""
     from claim_check.dynamodb.rejected_writes import explain_rejection  # shortens the cold start
 
     if not isinstance(error, ClientError):
@@ -531,7 +527,6 @@ def environment_fix(error: BaseException | None) -> str | None:
 
 
 def _denied(error: ClientError | BotoCoreError, table: str) -> str:
-    """Return the action and table to add to the error message, if access was denied or the table is missing."""
     if isinstance(error, ClientError) and code_of(error) in _NOT_ALLOWED:
         return f" (dynamodb:{error.operation_name} on {table})"
     return ""

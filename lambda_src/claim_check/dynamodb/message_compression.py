@@ -45,7 +45,6 @@ _INSTEAD_OF_NUL: Final = "\x80"
 
 
 def with_compressed_message(item: dict[str, Any]) -> dict[str, Any]:
-    """Return the item to store, with its message compressed if that can save a write unit."""
     message = item.get(_MESSAGE, "")
     if not message.startswith("{"):
         return item

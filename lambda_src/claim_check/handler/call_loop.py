@@ -73,10 +73,7 @@ class CallLoop:
         self._failed_condition: object = None
 
     def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
-        """Run ``call``, which opens the payload, calls the handler, and commits.
-
-        ``call`` is run again after an error that a repeat may fix, such as a race with another writer.
-        """
+        """Run ``call``, which opens the payload, calls the handler, and commits, until a repeat wouldn't help."""
         telemetry = self.runtime.telemetry
         duplicates = DuplicateEvents(telemetry, self._log_fields)
         permit.paths.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
@@ -132,11 +129,7 @@ class CallLoop:
             permit.start_over()  # not in the except block, whose traceback keeps the handler's data in memory
 
     def take_turn(self) -> None:
-        """Wait for the turn, if conflicts have made that necessary. See `claim_check.sharing.turns`.
-
-        Raises:
-            NoTurn: The turn didn't come in time.
-        """
+        """Wait for the turn if conflicts have made that necessary, or raise `NoTurn`. See `sharing.turns`."""
         with blocking_call():
             may_call = self.turn.take(is_required=self._losses_to_rivals >= _LOSSES_BEFORE_TURN)
         if self.turn.is_first_to_wait:
@@ -145,10 +138,7 @@ class CallLoop:
             raise NoTurn(_NO_TURN)
 
     def wait_after(self, error: LostRace | TransactionConflict, began: float) -> None:
-        """Wait before the next call, or raise an error if there should be no more calls.
-
-        ``began`` is the time at which the failed call began, on the monotonic clock.
-        """
+        """Wait before the next call, or raise if there should be none. The failed call ``began`` at that time."""
         call_seconds = max(_SHORTEST_CALL_SECONDS, self.runtime.monotonic() - began)
         if isinstance(error, LostRace):
             self._count_race(error)
@@ -237,7 +227,6 @@ class DuplicateEvents:
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """Set the ``current_duplicates`` context variable to this object while the ``with`` block runs the handler."""
         token = current_duplicates.set(self)
         try:
             yield
@@ -265,11 +254,7 @@ class DuplicateEvents:
         return bool(self._uncaught) and self.place_of(event_type) in self._uncaught
 
     def calls_again(self, duplicate: StagedAgain) -> bool:
-        """Record the call site that staged a duplicate event, and return whether to rerun the handler.
-
-        When the handler runs again, ``outbox.stage`` skips duplicates from the recorded call sites instead of raising
-        `AlreadyStaged`. So running the handler again helps only if the call site is new.
-        """
+        """Record the call site of a duplicate event, and return whether it's new, so that another call would help."""
         if duplicate.place in self._uncaught:
             return False
         self._uncaught.add(duplicate.place)

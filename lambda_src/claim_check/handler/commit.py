@@ -64,12 +64,7 @@ class EmptyKey(TransactionLimit):
 def commit(
     write: Callable[[], _Answer], deadline: Deadline, runtime: Runtime, **log_fields: str | float | None
 ) -> _Answer:
-    """Call ``write`` until it stops raising `Unavailable`, backing off between calls for as long as there's time.
-
-    Raises:
-        CommitUnavailable: The database was still unavailable when time ran out.
-        DeadlineExceeded: There was no time left to start.
-    """
+    """Call ``write`` until it stops raising `Unavailable`. Raise `CommitUnavailable` if time runs out first."""
     deadline.check()
     began = runtime.monotonic()
     failures = 0
@@ -171,7 +166,6 @@ def is_interruption(error: BaseException) -> bool:
 
 
 def error_of_refusal(transaction: HandlerTransaction, index: int) -> Exception:
-    """Return the error to raise for the rejected write at ``index``."""
     if isinstance(transaction, RacingTransaction):
         return transaction._error_of_refusal(index)  # noqa: SLF001 - same module
     return transaction.refusal(index)

@@ -69,17 +69,10 @@ class Outages:
         self._calls[call, subject] = str(error)
 
     def check(self, *, can_repeat: bool = True) -> None:
-        """Raise if a call in this transaction hit an outage or was denied.
+        """Raise if a call hit an outage or was denied, because the writes that depended on it are missing.
 
-        The handler may have caught the original error. The transaction still must not commit, because the writes that
-        depended on the call are missing.
-
-        Raises:
-            Unavailable: The first failed call hit an outage.
-            CommitFailed: The first failed call was denied. This uses up one of the message's attempts, just as if the
-                handler hadn't caught the error.
-            LostRace: Each failed call succeeded later, so calling the handler again is likely to succeed. If
-                ``can_repeat`` is false, the transaction may commit instead.
+        If each failed call succeeded later, raise `LostRace` to call the handler again. If ``can_repeat`` is false, the
+        transaction may then commit instead.
         """
         if not self._calls:
             if self._doubtful_call and can_repeat:
@@ -111,7 +104,6 @@ def refuse(error: Exception, transaction: object = None) -> NoReturn:
 
 
 def check_refusals(transaction: object) -> None:
-    """Raise the first error that `refuse` recorded for a transaction, if there is one."""
     if (error := vars(transaction).get(_REFUSAL)) is not None:
         raise error
 
@@ -134,11 +126,7 @@ def recording_refusals(transaction: object) -> Iterator[None]:
 
 
 def outages_of(transaction: object) -> Outages:
-    """Return the `Outages` object in which a transaction records failed calls that must prevent its commit.
-
-    An application's own database connection has no such object. In that case, return a throwaway object, so that the
-    recorded failures have no effect.
-    """
+    """Return a transaction's `Outages`, or a throwaway for an application's own connection, which has none."""
     outages: Outages = getattr(transaction, "_outages", None) or Outages()
     return outages
 

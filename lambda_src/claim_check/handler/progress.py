@@ -97,7 +97,6 @@ class Progress:
         return self.committed != self.start
 
     def check_start(self) -> None:
-        """Raise if an earlier attempt's position can't be verified."""
         if not is_of_load(self.start):
             raise InvalidSetting(_BEGUN_AS_LOOP.format(self.start.items))
 
@@ -116,11 +115,10 @@ class Progress:
             )
 
     def other_items(self, text: str) -> Exception:
-        """Build the error to raise when a load's items differ from those that an earlier attempt committed.
+        """Build the error for items that differ from those that an earlier attempt committed.
 
-        If the message's payload has been replaced since that attempt, the error is permanent. Otherwise, a change to
-        the handler or the library may have caused the difference. The message is then retried, because redeploying the
-        previous version can fix the problem.
+        It's permanent only if the payload was replaced. Otherwise, redeploying the previous handler or library may
+        help.
         """
         self.place = None
         if self.is_replacement:
@@ -128,10 +126,7 @@ class Progress:
         return InvalidSetting(text)
 
     def commit(self, writes: object, position: Position) -> int | None:
-        """Commit writes, and save ``position`` (how far the load has got) to the inbox row in the same transaction.
-
-        Return the index of a rejected write, or None on success.
-        """
+        """Commit writes together with the load's ``position``. Return the index of a rejected write, or None."""
         self.verify()
         refused = self.advance(writes, position)
         if refused is None:
@@ -143,15 +138,10 @@ class Progress:
         return self.deadline.stopping or self.deadline.remaining() < PAUSE_SECONDS + 2 * slowest_seconds
 
     def pause(self) -> None:
-        """Stop the handler between batches, so that the next delivery of the message can resume the load.
+        """Raise `Paused` between batches, so that the next delivery can resume the load.
 
-        A pause doesn't use up an attempt. So a handler call may pause only after it has committed some items, or else
-        the load could pause forever without progress. If none of the errors below applies, the load continues.
-
-        Raises:
-            Paused: This handler call has committed some items.
-            WorkerStopped: This call has committed nothing, and the worker is stopping.
-            DeadlineExceeded: This call has committed nothing, and the deadline has passed.
+        A pause uses no attempt, so a call that has committed nothing could pause forever. Such a call goes on instead,
+        unless the worker is stopping or the deadline has passed.
         """
         if self.has_advanced:
             raise Paused(f"resumes after item {self.committed.items}")

@@ -250,11 +250,7 @@ class BaseTransaction(ABC):
         return 0
 
     def _capacity(self, items: int) -> int | None:  # noqa: ARG002 - by default, there is no limit
-        """Estimate how many items of a resumable load would fit in one transaction. None means no limit.
-
-        ``items`` is the number of items that were applied in this transaction. The estimate extrapolates from the
-        writes that those items needed.
-        """
+        """Estimate how many items would fit in one transaction, given that ``items`` made this one. None is any."""
         return None
 
 
@@ -279,23 +275,19 @@ def note_standalone(transaction: object) -> None:
 
 
 def note_uncaught_duplicate(transaction: object, event_type: str) -> None:
-    """Record that ``stage`` skipped a duplicate event without raising `AlreadyStaged` in the handler."""
     if isinstance(transaction, BaseTransaction):
         transaction._uncaught_duplicates |= {event_type}  # noqa: SLF001 - same module
 
 
 def note_event_without_id(transaction: object) -> None:
-    """Record that an event was staged without an ID, so ``stage`` had to generate one."""
     if isinstance(transaction, BaseTransaction):
         transaction._has_event_without_id = True  # noqa: SLF001 - same module
 
 
 def note_done_work(transaction: object) -> None:
-    """Set a flag on a transaction to show that ``outbox.stage`` raised `AlreadyStaged` or `Conflict`.
+    """Record that ``outbox.stage`` raised `AlreadyStaged` or `Conflict`.
 
-    ``tx.load`` checks the flag after it passes a batch of items to the application's ``apply`` function. If ``apply``
-    caught the error, it may have returned early and missed the rest of the batch. So ``tx.load`` splits a flagged batch
-    and tries again. A flagged batch of one item is committed, because no other item can have been missed.
+    If a load's ``apply`` caught that, it may have missed the rest of its batch, so a batch of several items is split.
     """
     if isinstance(transaction, BaseTransaction):
         transaction._has_done_work = True  # noqa: SLF001 - same module

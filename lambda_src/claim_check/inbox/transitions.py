@@ -102,7 +102,6 @@ class HeldLease:
 
     @property
     def is_closed(self) -> bool:
-        """Whether heartbeats are ignored."""
         return self._closed
 
     def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> int | None:
@@ -554,8 +553,7 @@ class Inbox:
     def look(self, key: str) -> InboxRow | None:
         """Return the row with this key, if there is one.
 
-        A consumer may not have permission to read rows, so this method doesn't use a read. It makes a write whose
-        condition always fails, and the database returns the stored row with the rejection.
+        A consumer may not be allowed to read rows, so this makes a write whose condition fails, which returns the row.
         """
         nothing = InboxRow(key=key, state="COMPLETED", consumer=self._consumer, sqs_message_id="")
         refused = self._table.replace(nothing, guard=Guard(owner="nobody", state="FAILED"))

@@ -16,12 +16,7 @@ from claim_check.spec.object_keys import ingest_group
 
 
 def forward(event: Mapping[str, Any], queue: MessageQueue, *, queue_url: str) -> str:
-    """Send an event to the queue unchanged, and return its SQS message ID.
-
-    Raises:
-        InvalidNotification: The event isn't an S3 object event.
-        PublishError: SQS didn't accept the message. This fails the invocation, so that Lambda retries it.
-    """
+    """Send an event to the queue unchanged, and return its SQS message ID. After an error, Lambda retries it."""
     (result,) = queue.send_batch(queue_url, [to_message(event)])
     if result.sqs_message_id is None:
         raise PublishError(f"SQS did not accept an S3 event: {result.error_code}")
@@ -29,7 +24,6 @@ def forward(event: Mapping[str, Any], queue: MessageQueue, *, queue_url: str) ->
 
 
 def to_message(event: Mapping[str, Any]) -> OutgoingMessage:
-    """Build the SQS message for an event. The event's ID is the deduplication ID."""
     match event:
         case {"id": str(event_id), "detail": {"bucket": {"name": str(bucket)}, "object": {"key": str(key)}}}:
             return OutgoingMessage(

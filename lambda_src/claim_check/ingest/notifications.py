@@ -65,11 +65,7 @@ _HEADER: Final = re.compile(r"[!-~]{1,1024}", re.ASCII)
 
 
 def parse(body: str) -> list[Parsed]:
-    """Parse a message body into one or more records.
-
-    Raises:
-        InvalidNotification: The body isn't an S3 notification.
-    """
+    """Parse a message body into one or more records, or raise `InvalidNotification`."""
     document = _document(body)
     if document.get("Type") == "Notification" and isinstance(document.get("Message"), str):
         document = _document(document["Message"])  # unwrap the SNS notification
@@ -88,10 +84,7 @@ def parse(body: str) -> list[Parsed]:
 
 
 def synthetic(*, bucket: str, key: str, seen: Seen) -> str:
-    """Return an SQS message body that stands in for an S3 notification about one object.
-
-    A reconciliation queues this synthetic event when it finds that the bucket and the ledger disagree about the object.
-    """
+    """Return the message body that a reconciliation queues in place of an object's lost notification."""
     fields = {_VERSION: 1, "bucket": bucket, "key": key, "seenEtag": seen.etag, "seenRevision": seen.revision}
     return json.dumps(fields, separators=(",", ":"))  # ASCII only, because SQS rejects some characters in keys
 

@@ -62,8 +62,6 @@ class Difference:
 
 
 class LedgerReconciliation(Reconciliation):
-    """Compares a bucket with its ledger to find changes whose notifications were missed."""
-
     COUNTS = ("listed", "young", "new", "changed", "gone", "archived", "queued")
 
     def __init__(
@@ -277,10 +275,7 @@ class LedgerReconciliation(Reconciliation):
 
 
 def prefixes_of(filters: Sequence[KeyFilter]) -> list[str]:
-    """Return the filters' prefixes in byte order, omitting any prefix that another one already covers.
-
-    If there are no filters, the only prefix is the empty string.
-    """
+    """Return the filters' prefixes in byte order, without those that another covers. No filters give ``""``."""
     prefixes: list[str] = []
     for prefix in sorted({key_filter.prefix for key_filter in filters} or {""}, key=str.encode):
         if not prefixes or not prefix.startswith(prefixes[-1]):

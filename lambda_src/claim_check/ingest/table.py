@@ -39,14 +39,12 @@ _PAGE_ROWS: Final = 500
 
 
 def ledger_item(row: LedgerRow) -> dict[str, Any]:
-    """Convert a row to an item of plain Python values, with a primary key derived from the bucket and object key."""
     item = {**tables.to_item(row), **_key(tables.ledger_shard(bucket=row.bucket, key=row.key), row.key)}
     del item["bucket"]
     return item
 
 
 def ledger_row(item: Mapping[str, Any]) -> LedgerRow:
-    """Convert a DynamoDB item to a `LedgerRow`, taking the S3 bucket and object key from the item's primary key."""
     bucket = item[PARTITION_KEY].rpartition("#")[0]
     return tables.from_item(LedgerRow, item, bucket=bucket, key=item[SORT_KEY])
 
@@ -87,10 +85,7 @@ class DynamoDbLedger:
         return LedgerRefused(ledger_row(answer.item) if answer.item else None)
 
     def count_failure(self, sqs_message_id: str, *, receive_count: int, expires_at: int) -> int:
-        """Record that a delivery of an SQS message failed, and return the message's total number of failures.
-
-        The receive counts are stored in a set, so repeating the call doesn't count a failure twice.
-        """
+        """Store the receive count in a set, so that repeating the call doesn't count a failure twice."""
         answer = self._note(sqs_message_id, "ADD failedReceives :value SET #ttl = :ttl", {receive_count}, expires_at)
         return len(answer["failedReceives"]) + former_failure_count(answer)
 

@@ -50,10 +50,7 @@ _REUSED_COPIES: Final = 3
 
 
 def read_ahead_bytes(settings: ConsumerSettings) -> int:
-    """Return how many bytes of memory to use for downloading ahead of the handler.
-
-    This is a fifth of the memory budget that isn't reserved for payloads, up to `MAX_READ_AHEAD_BYTES`.
-    """
+    """Return how much memory to use for downloading ahead of the handler, out of what payloads don't need."""
     promised = 0.0
     if settings.payload_access == "memory":
         promised = settings.concurrency * settings.max_payload_bytes * settings.expansion
@@ -101,11 +98,7 @@ class Permits:
 
     @contextmanager
     def hold(self, content_length: int, deadline: Deadline) -> Iterator[Permit | None]:
-        """Reserve a message's initial memory or disk space, and release all of its space when the block ends.
-
-        Yield the `Permit` that tracks the message's reservation, or None if the space isn't available before the
-        deadline.
-        """
+        """Reserve a message's initial space, and release all of it at the end. Yield None if time runs out first."""
         delete_leftovers()
         advance = self.need(content_length)
         permit = Permit(self, deadline, advance, content_length=content_length)
@@ -122,10 +115,7 @@ class Permits:
             self.release(permit)
 
     def need(self, content_length: int) -> Amount:
-        """Return the memory or disk space to reserve before calling the handler.
-
-        The amount is zero unless the consumer's payload access is ``memory`` or ``file``.
-        """
+        """Return the memory or disk space to reserve before calling the handler."""
         expanded = int(content_length * self.settings.expansion)
         if self.settings.payload_access == "memory":
             return Amount(memory=expanded).at_most(self.total)
@@ -147,12 +137,9 @@ class Permits:
             return True
 
     def wait(self, permit: Permit, need: Amount, *, seconds: float) -> bool:
-        """Wait until the memory and disk space in ``need`` can be reserved for the message that owns ``permit``.
+        """Wait to change a permit's reservation to ``need``. Return False if time runs out.
 
-        The new amount replaces the message's previous reservation. Return True on success, or False if time runs out.
-
-        Raises:
-            StartOver: Waiting would deadlock, because every message that holds space is waiting for more.
+        Raise `StartOver` if waiting would deadlock, because every message that holds space is waiting for more.
         """
         ends_at = time.monotonic() + seconds
         with self._changed:
@@ -171,7 +158,6 @@ class Permits:
                 self._changed.notify_all()
 
     def release(self, permit: Permit) -> None:
-        """Release all the memory and disk space that is reserved for the message that owns ``permit``."""
         if permit not in self._held:
             return
         if self._held[permit].memory >= _COLLECT_FROM_BYTES:
@@ -199,10 +185,7 @@ class Permits:
         )
 
     def _holders(self) -> dict[Permit, Amount]:
-        """Return how much memory and disk space each message has reserved, keyed by the message's `Permit`.
-
-        Messages that are past their deadline are left out, so that a hung handler can't block later messages.
-        """
+        """Return the reservations of messages that aren't overdue, so that a hung handler can't block later ones."""
         return {
             permit: amount
             for permit, amount in self._held.items()
@@ -275,12 +258,6 @@ class Permit(Room):
             )
 
     def hold(self, need: Amount, *, before_waiting: Callable[[], None]) -> None:
-        """Change this message's reservation of memory and temporary storage to ``need``, waiting if too little is free.
-
-        Raises:
-            NoTurn: The memory or storage didn't become available in time.
-            StartOver: Waiting would deadlock.
-        """
         if need.memory and not self.reusable_memory:
             allocator.unmap_large_blocks()
         need = need.at_least(self._least).at_most(self._permits.total)

@@ -64,7 +64,6 @@ class Demand:
         return len(self._processed_at)
 
     def answered(self, *, asked: int, received: int) -> None:
-        """Update the backlog estimate with the result of a poll."""
         if received >= asked:
             self._backlog = min(self.pollers, self._backlog + 1)
         elif received:
@@ -73,11 +72,7 @@ class Demand:
             self._backlog = 0
 
     def processed(self) -> None:
-        """Record that a message was acknowledged. The recent rate of acknowledgments sets how many are prefetched.
-
-        Messages that will be retried aren't counted. Otherwise, a worker whose handler keeps failing would prefetch
-        more messages, and use up their allowed receives faster.
-        """
+        """Count an acknowledged message. Counting failures too would prefetch more, and use up receives faster."""
         self._processed_at.append(self._monotonic())
 
     def pause_prefetch(self) -> None:
@@ -163,14 +158,10 @@ class Schedule:
 
     @property
     def pollers(self) -> int:
-        """The maximum number of concurrent polls."""
         return self._demand.pollers
 
     def begin_poll(self) -> Poll | None:
-        """Wait until there's capacity for more messages, and reserve that capacity until `end_poll` is called.
-
-        Returns None if the worker is shutting down, which means that `close` or `abandon` has been called.
-        """
+        """Wait for capacity, and reserve it until `end_poll`. Return None if the worker is shutting down."""
         with self._changed:
             while not self._closed:
                 poll = self._possible_poll()
@@ -185,10 +176,7 @@ class Schedule:
             return None
 
     def end_poll(self, poll: Poll, *, received: int) -> None:
-        """Release the capacity that `begin_poll` reserved for one SQS receive call.
-
-        Call this after adding the received messages to the schedule with `admit`.
-        """
+        """Release the capacity that `begin_poll` reserved. Call `admit` with the received messages first."""
         with self._changed:
             self._polls.remove(poll)
             self._demand.answered(asked=poll.count, received=received)
@@ -220,10 +208,7 @@ class Schedule:
         return refused
 
     def drop_prefetched(self) -> list[Record]:
-        """Remove and return all prefetched messages if any message has waited too long for a thread.
-
-        Call this method periodically.
-        """
+        """Remove and return all prefetched messages if any has waited too long for a thread. Call this periodically."""
         with self._changed:
             surplus = min(len(self._ready), len(self._groups) - self._concurrency)
             if surplus <= 0:
@@ -264,7 +249,6 @@ class Schedule:
             return group.current
 
     def processed(self) -> None:
-        """Record that a message was acknowledged."""
         with self._changed:
             self._demand.processed()
 
@@ -308,13 +292,10 @@ class Schedule:
             return True, []
 
     def limit_isolation(self) -> list[list[Record]]:
-        """Limit how long messages that may crash the process hold up the worker. Call this periodically.
+        """Once suspect messages have held up the worker for `ISOLATION_SECONDS`, let other work resume.
 
-        These suspect messages run one at a time, so that a crash doesn't affect other messages. Together they get
-        `ISOLATION_SECONDS`. If one is still running after that time, the suspect messages that haven't started are
-        removed, along with the rest of their ordering groups. Idle threads are woken, so that normal work can resume.
-
-        Returns the removed messages, in one list for each group, so that the caller can release them to SQS.
+        Call this periodically. It removes the suspect groups that haven't started, and returns their messages to
+        release.
         """
         with self._changed:
             if self._isolated_since is None:
@@ -374,7 +355,6 @@ class Schedule:
             return self._changed.wait_for(has_ended, timeout=seconds)
 
     def at_work(self) -> list[Record]:
-        """Return the messages that are being processed right now."""
         with self._changed:
             return [group.current for group in self._running if group.current is not None]
 
@@ -386,10 +366,7 @@ class Schedule:
         return self._concurrency - len(self._groups)
 
     def _possible_poll(self) -> Poll | None:
-        """Return a `Poll` that says how many messages to request from SQS now, or None if no receive call may start.
-
-        A call may request fewer than ten messages only if no other call is running.
-        """
+        """Return the poll that may start now, if any. It's for fewer than ten messages only if no other is running."""
         if self._closed or self._isolates() or len(self._polls) >= self._demand.polls:
             return None
         free = self._room() - sum(poll.count for poll in self._polls)
@@ -404,10 +381,7 @@ class Schedule:
         return poll is None or poll.count >= min(self._concurrency, SQS_MAX_BATCH_ENTRIES)
 
     def _enqueue(self, group: OrderingGroup, first: Record) -> None:
-        """Add a group to the queue of groups that wait for a thread.
-
-        A redelivered message goes ahead of prefetched messages, so that it doesn't time out and go back to SQS again.
-        """
+        """Queue a group. A redelivered message goes ahead of prefetched ones, so that it isn't handed back again."""
         if len(self._groups) > self._concurrency and first.reading.delivery.receive_count > 1:
             self._ready.appendleft(group)
         else:
@@ -423,20 +397,14 @@ class Schedule:
         return None
 
     def _isolates(self, seconds: float = ISOLATION_SECONDS) -> bool:
-        """Whether the worker began isolating messages less than ``seconds`` ago, and is still doing so.
-
-        A message that may crash the process is isolated, which means that it runs while no other messages start.
-        """
+        """Whether the worker began running suspect messages alone less than ``seconds`` ago, and still does."""
         return self._isolated_since is not None and self._monotonic() - self._isolated_since < seconds
 
     def _runs_alone(self) -> bool:
         return any(group.alone for group in self._running)
 
     def _has_returned(self, group: OrderingGroup) -> bool:
-        """Record that the handler has returned from the current message of ``group``.
-
-        Return True if the handler overran its time limit, and `give_up_overdue` has already stopped waiting for it.
-        """
+        """Record that a group's handler has returned, and return whether `give_up_overdue` had given up on it."""
         if group.given_up:
             self._overdue.remove(group)
             self._changed.notify_all()
@@ -448,11 +416,7 @@ class Schedule:
         self._wake()
 
     def _wake(self) -> None:
-        """Wake the receiving threads, and also the idle handler threads if a message is being isolated.
-
-        A message that may crash the process is isolated: for up to `ISOLATION_SECONDS`, handler threads start no other
-        messages while it runs. Waking these threads lets them check whether they can continue.
-        """
+        """Wake the receivers. During isolation, also wake the idle handler threads, to check whether it's over."""
         self._changed.notify_all()
         if self._isolated_since is None:
             return

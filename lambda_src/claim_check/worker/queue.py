@@ -45,7 +45,6 @@ class Poller:
     """
 
     def __init__(self, queue: MessageQueue, *, queue_url: str, visibility_seconds: int, runtime: Runtime) -> None:
-        """Create a poller whose receives hide messages for ``visibility_seconds``."""
         self._queue = queue
         self._queue_url = queue_url
         self._fifo = is_fifo(queue_url)
@@ -150,16 +149,12 @@ class QueueUpdates:
                 self._changed.notify_all()
 
     def hide(self, receipt_handle: str, seconds: int) -> None:
-        """Schedule a change of a message's visibility timeout to ``seconds``."""
         with self._changed:
             self._changes.append(VisibilityChange(receipt_handle, seconds))
             self._changed.notify_all()
 
     def send_now(self) -> None:
-        """Send the pending deletes right away.
-
-        SQS delivers no later messages from a FIFO group until the group's in-flight messages are deleted.
-        """
+        """Send the pending deletes right away, because SQS holds back the rest of a FIFO group until they arrive."""
         with self._changed:
             self._awaited = bool(self._deletes)
             self._changed.notify_all()
@@ -178,7 +173,6 @@ class QueueUpdates:
             self._changed.notify_all()
 
     def run(self) -> None:
-        """Send the pending deletes and visibility changes to SQS in a loop, until `close` is called."""
         while True:
             changes, deletes = self._take()
             if not (changes or deletes):

@@ -21,10 +21,7 @@ _DELETE_SECONDS: Final = 1.0
 
 
 class Receiver:
-    """Receives as many SQS messages as the worker has room for, and passes them to ``admit``.
-
-    Several threads can call `run`.
-    """
+    """Receives as many messages as the worker has room for. Several threads can call `run`."""
 
     def __init__(
         self,
@@ -37,11 +34,7 @@ class Receiver:
         stopping: threading.Event,
         pause: Callable[[float], object],
     ) -> None:
-        """Create a receiver that polls the queue with ``poller``.
-
-        The callback ``admit`` gets the messages of each SQS response, even if there are none. The callback ``pause``
-        sleeps for a given number of seconds, and is used to back off after failed polls.
-        """
+        """``admit`` gets the messages of each response, even if there are none. ``pause`` waits after a failure."""
         self._poller = poller
         self._schedule = schedule
         self._updates = updates
@@ -54,7 +47,6 @@ class Receiver:
         self._same_group_again = False
 
     def run(self) -> None:
-        """Poll until the worker stops."""
         while (poll := self._next_poll()) is not None:
             count = SQS_MAX_BATCH_ENTRIES if self._same_group_again else poll.count
             wait_seconds = EXTRA_POLL_SECONDS if poll.extra else SQS_LONG_POLL_SECONDS
@@ -77,10 +69,7 @@ class Receiver:
             return None if self._stopping.is_set() else poll
 
     def _note_groups(self, deliveries: Sequence[Delivery]) -> None:
-        """Detect when two receives in a row return messages from only one FIFO group, the same group both times.
-
-        The receiver then asks for full batches, and only one thread polls.
-        """
+        """Detect two receives in a row from the same single FIFO group. Then one thread asks for full batches."""
         if self._fifo and deliveries:
             groups = {delivery.group_id for delivery in deliveries}
             self._same_group_again = len(groups) == 1 and groups == self._last_groups

@@ -72,10 +72,7 @@ _lock: Final = PerProcess(threading.Lock)
 
 @contextmanager
 def watching_orms(effect_token: str | None = None) -> Iterator[None]:
-    """Manage ORM connections while one message is handled.
-
-    If ``effect_token`` is given, also reject ORM writes that are made outside the handler's transaction.
-    """
+    """Manage ORM connections during a message. With ``effect_token``, also reject writes outside its transaction."""
     if "sqlalchemy.engine" in sys.modules:
         with _lock.get():  # SQLAlchemy can't add a listener while another thread is calling the listeners
             _listen_to_sqlalchemy()

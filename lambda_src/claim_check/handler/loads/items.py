@@ -46,13 +46,7 @@ class BatchSize:
         self._quickest_seconds = math.inf
 
     def grow(self, items: int, *, seconds: float, capacity: int | None) -> None:
-        """Choose the number of items in the next batch, after a batch was committed.
-
-        Args:
-            items: The number of items in the committed batch.
-            seconds: How long it took to read and apply those items.
-            capacity: An estimate of how many such items fit in one transaction, or None if there is no limit.
-        """
+        """Choose the next size, after ``items`` took ``seconds``. ``capacity`` of them fit in one transaction."""
         limits: list[float] = [self._most, math.ceil(items * self._growth)]
         if capacity is not None:
             limits.append(capacity)
@@ -85,10 +79,7 @@ _SLICE_ITEMS: Final = 50
 
 @runtime_checkable
 class RowSource(Protocol):
-    """The interface of the iterator that ``message.rows()`` returns.
-
-    ``tx.load`` uses it to get each row's raw cells and line number, and the file format that the handler specified.
-    """
+    """The iterator that ``message.rows()`` returns, which also has each row's raw cells and line number."""
 
     def __claim_check_sources__(self) -> Iterator[_Row]:
         """Yield a tuple for each valid row: the row, its raw cells, its line number, and its resolutions.
@@ -141,11 +132,7 @@ class Batch:
 
     @property
     def resolutions(self) -> bytes:
-        """The strings in ``row_resolutions``, joined and encoded for hashing.
-
-        A resumed load uses the hash to check that an ambiguous cell, such as ``01/02/2026``, still parses to the same
-        value.
-        """
+        """How ambiguous cells, such as ``01/02/2026``, were parsed, encoded for the load's digest."""
         return "".join(self.row_resolutions).encode()
 
 
@@ -191,11 +178,6 @@ class ItemSource:
     """
 
     def __init__(self, items: Iterable[Any], monotonic: Callable[[], float]) -> None:
-        """Wrap the items of a load.
-
-        Raises:
-            InvalidSetting: ``items`` is a set, whose order varies, or a data frame, which yields its column names.
-        """
         if isinstance(items, set | frozenset):
             raise InvalidSetting("items: a set's order differs between processes. Fix: pass sorted(items)")
         if hasattr(items, "itertuples"):
@@ -243,11 +225,9 @@ class ItemSource:
         return batch
 
     def preserve(self, batch: Batch) -> Callable[[], None]:
-        """Snapshot a batch's items, and return a function that restores them for a retry.
+        """Snapshot a batch's items, which ``apply`` may modify, and return a function that puts them back for a retry.
 
-        After that function is called, `take` returns the original items again. A snapshot is needed because ``apply``
-        may modify the items. Items from ``message.rows()`` aren't copied. They are parsed again from their raw cells,
-        so they cost nothing unless the batch is retried.
+        Rows from ``message.rows()`` aren't copied, but parsed again, so they cost nothing unless the batch is retried.
         """
         originals = _copies_of(batch.items) if self._rows is None else partial(_rebuilt, self._rows, batch)
 
@@ -267,10 +247,7 @@ class ItemSource:
                 self._error = error
 
     def _add_items(self, items: Iterator[Any], batch: Batch) -> bytes:
-        """Add items to a batch, and return the added items serialized as bytes, for the load's hash.
-
-        An iterator may modify an item after yielding it, so each item is serialized before that can happen.
-        """
+        """Add items to a batch, and return them encoded for the hash, before their iterator can modify them."""
         texts = []
         parts = ([item] for item in items) if self._may_reuse_items else [list(items)]
         for part in filter(None, parts):

@@ -134,10 +134,7 @@ class KeptState:
     def check_repeat(self, failed: Call, call_again: Callable[[], Call], *, items: int) -> None:
         """Raise if ``apply`` writes less for a batch that it has seen before, unless a larger batch has passed.
 
-        Args:
-            failed: The call whose transaction was rolled back.
-            call_again: Applies the same batch in a transaction that's never committed.
-            items: The number of items in the batch.
+        ``failed`` was rolled back. ``call_again`` applies the same ``items`` in a transaction that's never committed.
         """
         if items <= self._largest_trial or not failed.writes:
             return

@@ -182,10 +182,7 @@ class Loads:
         return Position(self._loads, self._items)
 
     def run(self, items: Iterable[Any], apply: Callable[..., object], size: int | None) -> int:
-        """Run one ``tx.load`` call: apply and commit the items in batches, and return the number of items.
-
-        See `BaseTransaction.load` for the arguments and errors.
-        """
+        """Run one ``tx.load`` call. See `BaseTransaction.load` for the arguments and errors."""
         progress = self._progress
         if progress.failure is not None:
             raise progress.failure
@@ -259,15 +256,10 @@ class Loads:
                 raise InvalidSetting(_OTHER_FORMAT.format(start.items))
 
     def _forget_duplicates_now_caught(self, skipped: Batch, apply: Callable[..., object]) -> None:
-        """Check whether the handler has been fixed to catch `AlreadyStaged`, and if so, clear the recorded duplicates.
+        """Call ``apply`` on each ``skipped`` item without committing, and forget the duplicates that it now catches.
 
-        ``apply`` may stage an event that is already in the outbox. If ``apply`` doesn't catch the error, the load skips
-        the event and records the item's index. From then on, the load fails if it writes anything besides outbox
-        events, because such writes might repeat earlier work. Clearing the record lifts that restriction for a fixed
+        While a duplicate is recorded, the load may write nothing but outbox events. This lifts that for a fixed
         handler.
-
-        This method calls ``apply`` again on each recorded item in ``skipped``, to see whether the error is now caught.
-        The call uses a transaction that is never committed.
         """
         if self._staged_only is None or not self._progress.has_failed_before:
             return
@@ -326,12 +318,10 @@ class Loads:
         *,
         began: float,
     ) -> bool:
-        """Try to commit a batch. Return True if it was committed, or False if it must be retried in smaller batches.
+        """Commit a batch, or put its items back into ``source``, reduce ``size``, and return False.
 
-        Before returning False, this method puts the items back into ``source`` and reduces ``size``.
-
-        If the commit fails because of a concurrent writer (`LostRace` or `TransactionConflict`), this method also puts
-        the items back and reduces ``size``. It then re-raises that exception, and leaves any retry to the caller.
+        After `LostRace` or `TransactionConflict`, it does the same, but raises the error, and leaves the retry to the
+        caller.
         """
         progress = self._progress
         put_back = source.preserve(batch)

@@ -28,11 +28,7 @@ _TYPE_HASH_LENGTH: Final = 8
 
 
 class Duplicate(NamedTuple):
-    """The first item in a load that staged a duplicate outbox event. There is at most one record per event type.
-
-    Only duplicates that the library skipped are recorded. The library skips a duplicate if the handler doesn't catch
-    `AlreadyStaged`.
-    """
+    """A load's first item that staged a duplicate event of one type, without catching `AlreadyStaged`."""
 
     type_hash: str
     item_index: int
@@ -58,23 +54,14 @@ NOTHING_WRITTEN: Final = StagedOnly(has_events=False)
 
 
 def with_state(text: str, state: StagedOnly | None) -> str:
-    """Append a suffix to ``text`` to record that a load has written only outbox events so far.
-
-    ``text`` is the last hash in `Position.digest`, which is saved in the inbox row. The suffix is ``+``, followed by a
-    list of the skipped duplicate events in ``state``.
-
-    Nothing is appended if the load has written other data (``state`` is None), or hasn't committed any events yet.
-    """
+    """Append ``+`` and the skipped duplicates to the digest's last hash, if the load has committed only events."""
     if state is None or not state.has_events:
         return text
     return text + _MARK + ",".join(f"{type_hash}-{index}" for type_hash, index in state.duplicates)
 
 
 def without_state(stored: str) -> tuple[str, StagedOnly | None]:
-    """Split a stored hash from its suffix, which records that a load has written only outbox events so far.
-
-    Return the hash and the parsed suffix, which is None if there is no suffix. This reverses `with_state`.
-    """
+    """Reverse `with_state`. The state is None if the hash has no suffix."""
     text, mark, listed = stored.partition(_MARK)
     if not mark:
         return text, None
@@ -84,15 +71,10 @@ def without_state(stored: str) -> tuple[str, StagedOnly | None]:
 
 
 def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index: int, items: int) -> StagedOnly | None:
-    """Update a load's `StagedOnly` state with a batch's outbox events and skipped duplicates.
+    """Return a load's state after a batch, or None once it has written anything but events with explicit IDs.
 
-    Return the new state, which is saved with the batch. Return None once the load has written *other data*, meaning
-    anything except outbox events with explicit IDs.
-
-    Raises:
-        AlreadyStaged: The load both skipped a duplicate event and wrote other data, which might repeat earlier work.
-        AlreadyStaged: A batch of several items contains the first duplicate of an event type. The caller must split the
-            batch to find out which item produced the duplicate.
+    Raise `AlreadyStaged` if the load has both skipped a duplicate and written other data. Raise it too if a batch of
+    several items has the first duplicate of an event type, so that the caller splits the batch to find the item.
     """
     event_types = sorted(batch._uncaught_duplicates)  # noqa: SLF001 - private to hide it from handlers
     if state is None or batch._writes_more_than_events():  # noqa: SLF001 - private to hide it from handlers
@@ -108,14 +90,7 @@ def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index
 
 
 def state_after_trial(state: StagedOnly, trial: BaseTransaction, item_index: int) -> StagedOnly:
-    """Remove an item from ``state.duplicates`` if the handler now catches `AlreadyStaged` for that item.
-
-    The item at ``item_index`` was recorded in an earlier attempt, because it staged a duplicate event and the handler
-    didn't catch the error. The handler may have been fixed since then. To find out, the caller has applied the item
-    again in ``trial``, a transaction that is never committed.
-
-    Return the resulting state.
-    """
+    """Forget an item's duplicate if a ``trial``, which is never committed, shows that ``apply`` now catches it."""
     if trial._uncaught_duplicates or not trial._has_done_work:  # noqa: SLF001 - private to hide it from handlers
         return state
     return state._replace(duplicates=tuple(one for one in state.duplicates if one.item_index != item_index))
