@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import heapq
 import time
 from collections.abc import Sequence
-from itertools import islice
 from typing import Annotated, Final, Literal
 
 import typer
 from rich.table import Table
 
-from claim_check.aws import wiring
 from claim_check.inbox import InboxRow
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
@@ -25,9 +22,10 @@ from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Preview, plan_document
 from claim_check_ops.operations.events.advice import MAY_BE_MOVED, after_skip, committed_items, what_stays
-from claim_check_ops.operations.events.lookup import MAX_ROWS, find, find_completed
+from claim_check_ops.operations.events.lookup import MAX_ROWS
 from claim_check_ops.operations.events.row_views import row_document, row_facts, state_in_words
 from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.operations.inbox.listing import rows_with_id, unfinished_rows
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages
 from claim_check_ops.operations.inbox.rerun_plan import (
     RerunPlan,
@@ -36,7 +34,7 @@ from claim_check_ops.operations.inbox.rerun_plan import (
     plan_rerun,
     warn_of_blocked_groups,
 )
-from claim_check_ops.operations.inbox.skip import copy_notice, deadlines_of, skip_event
+from claim_check_ops.operations.inbox.skip import plan_skip
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import (
@@ -90,15 +88,7 @@ def show(
     """
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         settings = discover().one(Consumer, target).settings
-        reader = wiring.inbox_table(settings.inbox_table)
-        matching = find(
-            reader,
-            identity,
-            consumer=settings.consumer,
-            tenant=tenant,
-            max_rows=max_rows,
-            with_rejections=settings.dlq_url is None,
-        ) or find_completed(reader, identity, consumer=settings.consumer, tenant=tenant, max_rows=max_rows)
+        matching = rows_with_id(settings, identity, tenant=tenant, max_rows=max_rows)
     now = time.time()
     tables = [terminal.fields(row_facts(row, now=now)) for row in matching]
     terminal.show({"rows": [row_document(row, now=now) for row in matching]}, *tables, as_json=as_json)
@@ -146,30 +136,19 @@ def list_rows(
 
     Exits with 0 on success, and 2 on a usage error or if the inbox can't be read.
     """
-
-    def wanted(row: InboxRow) -> bool:
-        return selection.has_row(row) and (not stuck or row.is_stuck(now, after_seconds=stuck_after))
-
     selection = Selection(tenants=[tenant] if tenant else [], reasons=[reason] if reason else [])
-    now = time.time()
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         settings = discover().one(Consumer, target).settings
-        open_rows = wiring.inbox_table(settings.inbox_table).open_rows(settings.consumer, state=state)
-        read = list(islice(open_rows, max_rows + 1))
-    matching = list(filter(wanted, read[:max_rows]))
-    complete = len(read) <= max_rows
-    rows = heapq.nsmallest(limit, matching, key=lambda row: (row.updated_at, row.key))
-    document = {
-        "matching": len(matching),
-        "complete": complete,
-        "rows": [row_document(row, now=now) for row in rows],
-    }
+        found = unfinished_rows(
+            settings, selection, state=state, stuck_after=stuck_after if stuck else None, limit=limit, max_rows=max_rows
+        )
+    rows, now = found.rows, found.now
     tables = [_rows_table(rows, now)] if rows else []
-    terminal.show(document, *tables, as_json=as_json)
+    terminal.show(found.document(), *tables, as_json=as_json)
     if as_json:
         return
     is_filtered = bool(state or reason or stuck or tenant)
-    terminal.warn(_listed(len(rows), len(matching), filtered=is_filtered, cut_at=None if complete else max_rows))
+    terminal.warn(_listed(len(rows), found.matching, filtered=is_filtered, cut_at=None if found.complete else max_rows))
     _mention_moved_messages(rows, settings, now)
     _suggest_commands(rows, settings, tenant)
 
@@ -261,17 +240,14 @@ def skip(
     """
     with terminal.exit_codes():
         settings = discover().one(Consumer, target).settings
-        now = time.time()
-        row = skip_event(settings, identity, tenant=tenant, note=note, dry_run=True)
-        deadlines = deadlines_of(row, settings, now=now)
-        notice = copy_notice(row, settings, deadlines)
-        warns = deadlines is None or deadlines.no_rerun is not None
-        if warns:  # warn before anything is lost, even with --json
-            terminal.warn(notice)
+        plan = plan_skip(settings, identity, tenant=tenant)
+        if plan.is_warning:  # warn before anything is lost, even with --json
+            terminal.warn(plan.notice)
         name_account(settings.queue_url)
         if not dry_run:
-            row = skip_event(settings, row.key, note=note)
-    lines = [] if warns else [notice]
+            plan = plan.run(note)
+    row, deadlines = plan.row, plan.deadlines
+    lines = [] if plan.is_warning else [plan.notice]
     if warning := what_stays([row], replaceable=dry_run and settings.dlq_url is not None):
         lines.append(warning)
     if dry_run:
@@ -283,13 +259,8 @@ def skip(
         if not dry_run and deadlines.no_rerun is None:
             purpose = "To process it once the consumer accepts it:" if row.is_rejection else "To process it after all:"
             lines += offer(purpose, suggest("inbox rerun", id=row.key, consumer=settings.service))
-    document = {
-        "dryRun": dry_run,
-        "row": row_document(row, now=now),
-        "copyKeptUntil": iso(deadlines.copy) if deadlines else None,
-        "rerunUntil": iso(deadlines.rerun) if deadlines and deadlines.rerun else None,
-    }
-    terminal.show(document, terminal.fields(row_facts(row, now=now)), *lines, as_json=as_json)
+    document = {"dryRun": dry_run, **plan.document()}
+    terminal.show(document, terminal.fields(row_facts(row, now=plan.now)), *lines, as_json=as_json)
 
 
 @app.command()

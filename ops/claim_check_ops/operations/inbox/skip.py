@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, replace
+from typing import Any, Final
 
 from claim_check.aws import wiring
 from claim_check.errors import ClaimCheckError, ErrorCode, InvalidSetting
@@ -17,11 +17,45 @@ from claim_check.spec.limits import KIB
 from claim_check_ops.operations.dlq.inbox_copies import kept_delivery, why_no_copy
 from claim_check_ops.operations.events.advice import how_to_republish, next_step
 from claim_check_ops.operations.events.lookup import find, find_completed
+from claim_check_ops.operations.events.row_views import row_document
 from claim_check_ops.operations.inbox.rerun import KeptMessages, RerunPlanner
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import iso, operator, printable
 
 _LOST: Final = "its payload is missing or has changed"
+
+
+@dataclass(frozen=True, slots=True)
+class SkipPlan:
+    """An event that can be skipped. ``notice`` says for how long it can then be recovered, if at all."""
+
+    settings: ConsumerSettings
+    row: InboxRow
+    deadlines: Deadlines | None
+    notice: str
+    now: float
+
+    @property
+    def is_warning(self) -> bool:
+        return self.deadlines is None or self.deadlines.no_rerun is not None
+
+    def run(self, note: str) -> SkipPlan:
+        return replace(self, row=skip_event(self.settings, self.row.key, note=note))
+
+    def document(self) -> dict[str, Any]:
+        deadlines = self.deadlines
+        return {
+            "row": row_document(self.row, now=self.now),
+            "copyKeptUntil": iso(deadlines.copy) if deadlines else None,
+            "rerunUntil": iso(deadlines.rerun) if deadlines and deadlines.rerun else None,
+        }
+
+
+def plan_skip(settings: ConsumerSettings, identity: str, *, tenant: str | None) -> SkipPlan:
+    now = time.time()
+    row = skip_event(settings, identity, tenant=tenant, note="", dry_run=True)
+    deadlines = deadlines_of(row, settings, now=now)
+    return SkipPlan(settings, row, deadlines, copy_notice(row, settings, deadlines), now)
 
 
 def skip_event(
