@@ -104,6 +104,27 @@ def test_the_runbook_clears_a_dlq_backlog_with_four_causes(shop: Shop) -> None:
     assert shop.status()["healthy"]
 
 
+def test_one_command_covers_every_consumer_of_a_stack(large_shop: Shop) -> None:
+    shop = large_shop
+    shop.deploy("defective")
+    shop.publish(order("o-1", "cancelled"))
+    shop.settle()
+
+    listed = run_command(shop.aws, "dlq", "list", "--json")
+    assert listed.returncode == 0, listed.stderr
+    orders, payments = json.loads(listed.stdout)["consumers"]
+    assert (orders["name"], orders["error"], orders["selected"]) == ("shop/orders", None, 1)
+    assert "--consumer shop/orders" in orders["groups"][0]["next"]
+    assert payments == {"name": "shop/payments", "error": None}
+
+    status = run_command(shop.aws, "status", "--stack", "shop", "--json")
+    assert status.returncode == 1, status.stderr
+    components = json.loads(status.stdout)["components"]
+    assert (components[0]["name"], components[0]["dead"]) == ("shop/orders", 1)
+    assert {one["name"] for one in components} == {one["name"] for one in shop.status()["components"]}
+    assert run_command(shop.aws, "status", "--stack", "other").returncode == 2
+
+
 def test_the_runbook_recovers_a_lagging_outbox(large_shop: Shop) -> None:
     shop = large_shop
     shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("outboxRelay"), Enabled=False)
