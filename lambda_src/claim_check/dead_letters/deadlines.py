@@ -8,12 +8,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Retentions:
-    """How long the queues and the archive keep a message, in seconds.
-
-    Attributes:
-        queued: How long a redriven copy can stay in its queue, and then in the dead-letter queue.
-        archive_after: The age at which a message moves to the archive, if there is one.
-    """
+    """The seconds that a redriven copy can be ``queued`` and dead-lettered, and after which one is archived."""
 
     dlq: float
     queued: float
@@ -23,22 +18,11 @@ class Retentions:
     def deadline(
         self, *, sent_at: float, archived_at: float | None, expires_at: float, in_s3: bool, now: float
     ) -> float:
-        """Return the deadline for redriving a message, in seconds since the epoch.
-
-        The deadline is the earlier of two times, or infinite if neither is known:
-
-        - When the dead-letter queue or the archive deletes the message.
-        - When the event is too close to expiring to be redriven. See `last_chance`.
-        """
+        """Return the earlier of `last_chance` and the message's deletion, or infinity if both are unknown."""
         return min(self._deleted_at(sent_at, archived_at, now), self.last_chance(expires_at, in_s3=in_s3))
 
     def last_chance(self, expires_at: float, *, in_s3: bool) -> float:
-        """Return the last time to redrive an event that expires at ``expires_at``.
-
-        If the payload isn't in S3, the result is ``expires_at``. A payload in S3 must still exist while the redriven
-        message waits in its queue, and then in the dead-letter queue. So in that case, the longest possible wait
-        (``self.queued``) is subtracted from ``expires_at``.
-        """
+        """Return the last time to redrive an event. A payload in S3 must outlast the copy's wait in both queues."""
         return expires_at - self.queued if in_s3 else expires_at
 
     def _deleted_at(self, sent_at: float, archived_at: float | None, now: float) -> float:

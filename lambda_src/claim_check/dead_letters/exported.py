@@ -55,7 +55,6 @@ class ExportedEvent:
 
     @property
     def payload_file(self) -> str | None:
-        """The name of the payload's file, or None if the payload is in S3 and the consumer never opens it."""
         payload = self.envelope.payload
         if self.payload_access == "none" and not isinstance(payload, Inline):
             return None
@@ -65,26 +64,18 @@ class ExportedEvent:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExportedChange:
-    """A dead-lettered S3 ingest event, such as an upload, that ``claim-check dlq export`` saves to a folder.
-
-    ``has_content`` says whether the folder includes the S3 object's content. It's false if the object was removed, or
-    if the handler never opens objects.
-    """
+    """An exported S3 ingest event. It has no content if the object was removed, or the handler never opens objects."""
 
     change: ObjectChange
     has_content: bool
 
     @property
     def payload_file(self) -> str | None:
-        """The name of the file that holds the object's content, or None if there isn't one."""
         return UNVERIFIED_PAYLOAD_FILE if self.has_content else None
 
 
 def encode_exported(exported: ExportedEvent | ExportedChange | None, *, problem: str | None) -> bytes:
-    """Build the JSON for `ENVELOPE_FILE`, which describes a message that ``dlq export`` writes to a folder.
-
-    ``problem`` says why the exported message can't be replayed through a handler, or is None if it can be.
-    """
+    """Build the JSON for `ENVELOPE_FILE`. ``problem`` says why a handler can't be run on the export, if it can't."""
     document: dict[str, Any] = {"exportVersion": _VERSION, "problem": problem}
     if isinstance(exported, ExportedEvent):
         document |= {
@@ -105,11 +96,7 @@ def encode_exported(exported: ExportedEvent | ExportedChange | None, *, problem:
 
 
 def read_exported(folder: Path) -> ExportedEvent | ExportedChange:
-    """Read an exported folder, so that a handler can be run on it.
-
-    Raises:
-        InvalidSetting: The export is incomplete, is in another version's format, or has no payload.
-    """
+    """Read an exported folder. Raise `InvalidSetting` if it's incomplete, in another format, or has no payload."""
     try:
         document = json.loads((folder / ENVELOPE_FILE).read_bytes())
         version = document["exportVersion"]

@@ -46,11 +46,7 @@ class DeadLetterReason:
 
 
 def dead_letter_reason(delivery: Delivery) -> DeadLetterReason | None:
-    """Return why a message was dead-lettered.
-
-    Return None if SQS itself moved the message to the dead-letter queue, or if the `deadLettered` attribute is
-    malformed.
-    """
+    """Return why a message was dead-lettered, or None if SQS moved it or its attribute is malformed."""
     noted = _noted_reason(delivery)
     code, queue, identity = (noted.get(name) for name in ("errorCode", "sourceQueue", ORIGINAL_MESSAGE_ID))
     if not (isinstance(code, str) and isinstance(queue, str) and _QUEUE_NAME.fullmatch(queue) and is_sqs_id(identity)):

@@ -36,24 +36,16 @@ class FailedRows:
         self._destinations = own_destinations(store, settings)
 
     def rows(self, state: OutboxState = "FAILED") -> Iterator[OutboxRow]:
-        """Yield the rows in a state, oldest first within each shard."""
         return self._store.open_rows(state, self._destinations)
 
     def delayed_rows(self) -> Iterator[OutboxRow]:
-        """Yield the pending rows that are backing off before their next attempt."""
         now = self._runtime.now()
         return (row for row in self.rows("PENDING") if row.due_at > now)
 
     def retry(self, key: str) -> Decided:
-        """Make a row due, so that the next sweep sends it.
+        """Make a row due. A failed one gets its attempts back, but not its age. A pending one only ends its backoff.
 
-        A failed row's attempt count is reset, but its age isn't. A FIFO row keeps its place in its group, or goes last
-        if the group has continued without it. For a pending row, a retry only ends the backoff: the row keeps its
-        attempt count, and still waits for earlier rows in its group.
-
-        Raises:
-            AccessDenied: S3 denied access to the payload.
-            Unavailable: A service didn't respond.
+        A FIFO row keeps its place, or goes last if its group has continued. S3 may raise `AccessDenied`.
         """
         row = self._row(key, "FAILED", "PENDING")
         if not isinstance(row, OutboxRow):
@@ -71,11 +63,7 @@ class FailedRows:
         return "retried" if self._store.replace_failed(pending, self._runtime) else "not failed"
 
     def discard(self, key: str) -> Decided:
-        """Discard a failed row, so that it's never sent and its FIFO group continues without it.
-
-        Raises:
-            Unavailable: A service didn't respond.
-        """
+        """Discard a failed row, so that it's never sent and its FIFO group continues without it."""
         row = self._row(key, "FAILED")
         if not isinstance(row, OutboxRow):
             return row
@@ -86,10 +74,7 @@ class FailedRows:
         return "discarded" if self._store.replace_failed(discarded, self._runtime) else "not failed"
 
     def _row(self, key: str, *states: OutboxState) -> OutboxRow | Decided:
-        """Return the row with this key, or a string that says why the row is skipped.
-
-        A row is skipped unless it belongs to this outbox and is in one of ``states``.
-        """
+        """Return this outbox's row if it's in one of ``states``, or else a string that says why it's skipped."""
         row = self._store.rows([key]).get(key)
         if row is not None and unknown_state_of(row):
             return "unknown state"

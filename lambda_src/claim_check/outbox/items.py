@@ -38,7 +38,6 @@ _RETRY: Final = Retry(attempts=8, base=0.05, cap=1.0, budget=20.0)
 
 
 def outbox_item(row: OutboxRow) -> dict[str, Any]:
-    """Convert an outbox row to a DynamoDB item of plain Python values."""
     item = tables.to_item(row)
     item["attributes"] = {
         name: {"type": attribute.data_type, "value": attribute.value} for name, attribute in row.attributes.items()
@@ -50,7 +49,6 @@ def outbox_item(row: OutboxRow) -> dict[str, Any]:
 
 
 def outbox_row(item: Mapping[str, Any]) -> OutboxRow:
-    """Convert a DynamoDB item to an outbox row."""
     try:
         attributes = {name: _attribute(stored) for name, stored in item.get("attributes", {}).items()}
     except (AttributeError, KeyError, TypeError):
@@ -67,11 +65,7 @@ def _attribute(stored: Mapping[str, Any]) -> MessageAttribute:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
-    """The item that records the order of a FIFO group's rows.
-
-    Attributes:
-        pending: The `OutboxRow.place` of each unsent row, in commit order.
-    """
+    """The item of a FIFO group. ``pending`` has the `OutboxRow.place` of each unsent row, in commit order."""
 
     key: str
     pending: tuple[str, ...] = ()
@@ -80,16 +74,11 @@ class Group:
 
 
 def outbox_group(item: Mapping[str, Any]) -> Group:
-    """Convert a DynamoDB item to a `Group`."""
     return tables.from_item(Group, item, pending=tuple(item.get("pending", ())))
 
 
 class OutboxItems(ABC):
-    """The DynamoDB implementation of the `claim_check.outbox.rows.OutboxStore` methods that stage and replace rows.
-
-    Attributes:
-        name: The table's name.
-    """
+    """The DynamoDB implementation of the `claim_check.outbox.rows.OutboxStore` methods that stage and replace rows."""
 
     name: str
 
@@ -101,13 +90,7 @@ class OutboxItems(ABC):
     def commit(self, writes: Sequence[TableWrite], *, token: str) -> int | None:
         """Apply the writes atomically. Return None on success, or the index of the write whose condition failed.
 
-        Args:
-            writes: One or more writes.
-            token: An idempotency token of up to 36 characters, which makes the request safe to retry.
-
-        Raises:
-            CommitFailed: A retry can't succeed.
-            Unavailable: The request conflicted with another, was throttled, or got no response.
+        ``token`` makes it safe to retry after `Unavailable`. After `CommitFailed`, a retry can't succeed.
         """
 
     def join(self, tx: object) -> Transaction:
@@ -127,7 +110,6 @@ class OutboxItems(ABC):
         return False
 
     def stage(self, row: OutboxRow, tx: Transaction) -> None:
-        """Add a new row to a transaction."""
         if duplicates_of(tx) is not None:
             self._reject_if_pending(row, tx)
             keys = (row.key, row.group_key)
@@ -163,11 +145,7 @@ class OutboxItems(ABC):
             raise tx.refusal(refused)
 
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:
-        """Replace a row if it's still in the ``FAILED`` state, and return whether it was replaced.
-
-        Each FIFO group has a DynamoDB item that lists the group's unsent rows. If the new row is pending and belongs to
-        a FIFO group, also make sure that the row is in that list.
-        """
+        """Replace a row if it's still ``FAILED``, and say whether it was. A pending FIFO row joins its group."""
         tx = self._replacing(row, runtime)
         if row.group_key is None or row.state != "PENDING":
             return self._commit(tx, runtime) is None

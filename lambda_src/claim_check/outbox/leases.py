@@ -40,43 +40,27 @@ class OutboxItemStore(Protocol):
         """Yield the rows in a state. See `claim_check.outbox.rows.OutboxStore`."""
 
     def lease_row(self, key: str, *, owner: str, now: float, until: float) -> OutboxRow | None:
-        """Lease and return a row whose destination is a standard queue.
-
-        Return None if the row isn't pending, isn't due, or is leased by another relay.
-        """
+        """Lease and return a standard queue's row. Return None if it isn't pending or due, or another relay has it."""
 
     def lease_group(self, key: str, *, owner: str, now: float, until: float) -> Group | None:
         """Lease and return a FIFO group. Return None if another relay holds the lease, or the group doesn't exist."""
 
     def settle_row(self, row: OutboxRow, *, owner: str | None) -> bool:
-        """Replace a pending row and end its lease, provided that ``owner`` holds the lease. Return True on success.
+        """Replace a pending row and end ``owner``'s lease. Return True on success, including a repeated one.
 
-        Args:
-            row: The new row. Repeating a write that has already taken effect counts as a success.
-            owner: The relay that must still hold the lease, or None for a FIFO row, where the group is leased.
+        ``owner`` is None for a FIFO row, where the group is leased.
         """
 
     def settle_head(self, row: OutboxRow, *, group: str, owner: str) -> bool:
-        """Save ``row``, the first row of a FIFO group, with its send result, and advance the group to its next row.
-
-        Both changes happen only if ``owner`` holds the group's lease. Return True on success.
-        """
+        """If ``owner`` holds the group's lease, save its first row's result, advance the group, and return True."""
 
     def drop_head(self, key: str, *, group: str, owner: str) -> bool:
-        """Remove a group's first entry if that entry's row is missing, sent, or discarded.
-
-        ``owner`` must hold the group's lease.
-        """
+        """If ``owner`` holds the lease, remove a group's first entry, whose row is missing, sent, or discarded."""
 
     def release_group(self, key: str, *, owner: str, emptied: bool, ttl: int) -> bool:
-        """Release a relay's lease on a FIFO message group, and return whether the lease was released.
+        """Release ``owner``'s lease on a group, and return whether it was released. An empty group expires at ``ttl``.
 
-        Args:
-            key: The key of the DynamoDB item that lists the group's unsent rows.
-            owner: The relay that must hold the lease.
-            emptied: If true, release the lease only if the group still has no unsent rows. Otherwise, a row that was
-                staged in the meantime would have to wait for the next scheduled relay run.
-            ttl: When an empty group's item can be deleted, in epoch seconds.
+        With ``emptied``, it must still be empty, or a row that was staged meanwhile would wait for the next sweep.
         """
 
 
@@ -88,12 +72,6 @@ class ItemLeases:
     """
 
     def __init__(self, store: OutboxItemStore, run: Run) -> None:
-        """Start a relay run.
-
-        Raises:
-            ReadRefused: DynamoDB rejected the read.
-            Unavailable: DynamoDB didn't respond.
-        """
         self.store = store
         self.run = run
         self.pending = 0
@@ -106,14 +84,10 @@ class ItemLeases:
 
     @property
     def failed(self) -> frozenset[str]:
-        """The keys of the rows whose leases were abandoned."""
         return frozenset(key for name in self._failed for key in self._keys[name])
 
     def next(self) -> Sequence[OutboxRow]:
-        """Return up to `BATCH` outbox rows to send next.
-
-        Each FIFO message group that is already leased supplies its next row. New leases are taken for the rest.
-        """
+        """Return up to `BATCH` rows: the next one of each leased FIFO group, and then newly leased ones."""
         sendable = self._each({name: partial(self._continue_group, name) for name in self._groups})
         send_at = self.run.runtime.monotonic() + _GATHER_SECONDS
         while len(sendable) < BATCH and (more := self._gather(held=len(sendable))):
@@ -133,18 +107,11 @@ class ItemLeases:
         return set(self._each({_name(row): partial(self._settle, row) for row in rows}))
 
     def release(self) -> None:
-        """Release the leased FIFO groups.
-
-        A row for a standard queue isn't released. If its result wasn't recorded, it's sent after its lease expires.
-        """
+        """Release the leased FIFO groups. A standard queue's unsettled row is sent after its lease expires."""
         self._each({name: group.release for name, group in self._groups.items()})
 
     def retry(self, call: Callable[[], _Answer]) -> _Answer:
-        """Call the store, retrying on conflicts and throttling.
-
-        Raises:
-            Unavailable: All attempts failed.
-        """
+        """Call the store, retrying on conflicts and throttling. Raise `Unavailable` if all attempts fail."""
         return WRITE_RETRY.call(call, self.run.runtime)
 
     def lease_group(self, key: str) -> Group | None:
@@ -206,11 +173,7 @@ class ItemLeases:
             yield row if is_due else None
 
     def _lease(self, row: OutboxRow) -> OutboxRow | None:
-        """Take the lease that is needed to send an outbox row. Return the row to send, or None if there is none.
-
-        A row for a standard queue is leased alone. For a FIFO queue, the row's whole message group is leased, and the
-        group's first unsent row is returned.
-        """
+        """Lease a standard queue's row, or a FIFO row's whole group. Return the first row to send, if there is one."""
         run = self.run
         if not run.has_time() or run.pauses.skip(row.destination):
             return None
@@ -240,7 +203,6 @@ class ItemLeases:
         return row.key if settled else None
 
     def _each(self, actions: Mapping[str, Callable[[], _Answer | None]]) -> list[_Answer]:
-        """Run one action per lease name in parallel, and return the results that aren't None."""
         answers = self.run.calls.map(lambda name: self._guarded(name, actions[name]), list(actions))
         return [answer for answer in answers if answer is not None]
 
@@ -266,7 +228,6 @@ class ItemLeases:
 
 
 def _name(row: OutboxRow) -> str:
-    """Return the name of a row's lease: the group's key for a row in a FIFO group, and otherwise the row's key."""
     return row.group_key or row.key
 
 
@@ -309,11 +270,7 @@ class GroupLease:
         return None
 
     def settle(self, row: OutboxRow) -> bool:
-        """Record the result of sending the group's first row, and return whether the result was recorded.
-
-        The row is removed from the group if it was sent. A failed row is removed only if its destination lets the group
-        continue after a failure.
-        """
+        """Record the result of sending the first row, which may leave the group. Return whether it was recorded."""
         store = self._leases.store
         owner = self._leases.run.owner
         if not self._leases.run.leaves_group(row):
@@ -326,7 +283,6 @@ class GroupLease:
         return False
 
     def release(self) -> None:
-        """Release the lease, if this relay still holds it."""
         if self._ours:
             self._end(emptied=False)
             self._ours = False
@@ -341,10 +297,7 @@ class GroupLease:
         return self._ahead.get(key)
 
     def _refilled(self) -> bool:
-        """Return whether new outbox rows were staged in this FIFO message group after its last known row.
-
-        If there are new rows, they're loaded. Otherwise, the group's lease is released.
-        """
+        """Load the group's newly staged rows, or else release it. Return whether there were any."""
         if self._end(emptied=True):
             self._ours = False
             return False

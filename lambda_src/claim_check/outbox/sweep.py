@@ -37,18 +37,9 @@ class StreamRelay:
         self._telemetry = relay.runtime.telemetry
 
     def handle(self, event: Mapping[str, Any], *, remaining_seconds: float) -> dict[str, list[dict[str, str]]]:
-        """Publish the newly inserted outbox rows in a batch of DynamoDB stream records.
+        """Publish a batch's new rows, and return a batch response that names the first record to retry, if any.
 
-        A row that the queue rejects isn't reported as a batch failure, because that would delay the rest of the shard.
-        Its error is recorded, and the sweep sends it later.
-
-        Args:
-            event: The DynamoDB stream event that Lambda passed in.
-            remaining_seconds: The time that this process has left.
-
-        Returns:
-            A partial batch response that names the *first* record whose row must be retried, if any. Lambda retries
-            that record and all later ones.
+        A row that the queue rejects is left to the sweep, because a batch failure would delay the rest of the shard.
 
         Raises:
             MalformedBatch: The event isn't a batch of stream records. Nothing was done.
@@ -82,11 +73,7 @@ def _records(event: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
 
 
 def _is_staged_row(record: Mapping[str, Any]) -> bool:
-    """Return whether a DynamoDB stream record reports the insertion of an outbox row.
-
-    The table also has one item for each FIFO group, which lists the group's rows in order. Those items aren't outbox
-    rows, so inserting one doesn't count.
-    """
+    """Return whether a stream record is the insertion of a row, and not of a FIFO group's item."""
     return record.get("eventName") == "INSERT" and not _key(record).startswith(OUTBOX_GROUP_MARK)
 
 
@@ -103,14 +90,7 @@ def _sequence_number(record: Mapping[str, Any]) -> str:
 
 @dataclass(slots=True)
 class Swept:
-    """The result of a sweep.
-
-    Attributes:
-        pending: The number of unsent rows when the sweep began.
-        sent: The number of rows that the sweep sent.
-        failed: The number of failed rows, which need an operator.
-        lag_seconds: The age of the oldest unsent row when the sweep began.
-    """
+    """The result of a sweep. ``pending`` and ``lag_seconds`` describe the unsent rows when it began."""
 
     pending: int = 0
     sent: int = 0
@@ -122,27 +102,15 @@ class Sweep:
     """Publishes all rows that are due, oldest first within each index shard, and measures the outbox's lag."""
 
     def __init__(self, relay: Relay, *, alive: Callable[[], object] | None = None) -> None:
-        """Create a sweep, which uses ``relay`` to send every outbox row that is due.
-
-        ``alive`` is called whenever the outbox table has responded. For example, it can touch a file for a health
-        check.
-        """
+        """``alive`` is called whenever the table has responded, such as to touch a health file."""
         self.relay = relay
         self._runtime = relay.runtime
         self._alive = alive or (lambda: None)
 
     def run(self, *, remaining_seconds: float, min_age_seconds: float = YOUNG_SECONDS) -> Swept:
-        """Send the outbox rows that are due. If time runs out, leave the remaining rows for the next run.
+        """Send the due rows until time runs out. Those younger than ``min_age_seconds`` are left to the table's stream.
 
-        If the outbox table has no DynamoDB stream, keep waiting for new rows until time runs out.
-
-        Args:
-            remaining_seconds: The time that this process has left.
-            min_age_seconds: Rows younger than this are left to the table's stream, if it has one.
-
-        Raises:
-            ReadRefused: The database rejected a read.
-            Unavailable: The database didn't respond.
+        If the table has no stream, keep waiting for new rows. Raises the same errors as `Relay.run`.
         """
         relay = self.relay
         telemetry = self._runtime.telemetry
@@ -176,11 +144,7 @@ class Sweep:
         return failed
 
     def follow(self) -> None:
-        """Sweep continuously until the relay is stopped. An outage is logged, and doesn't end the loop.
-
-        Raises:
-            ReadRefused: The database rejected a read.
-        """
+        """Sweep until the relay is stopped. An outage is only logged, but a rejected read raises `ReadRefused`."""
         while not self.relay.stopped:
             try:
                 self.run(remaining_seconds=SWEEP_SECONDS, min_age_seconds=0)

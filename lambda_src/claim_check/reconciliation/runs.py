@@ -48,16 +48,10 @@ class Checkpoint(Protocol):
     """
 
     def take(self, *, owner: str, now: float, until: float) -> str | None:
-        """Take the lease and return the saved state, or return None if another run holds the lease.
-
-        The state is empty if nothing has been saved yet.
-        """
+        """Take the lease and return the saved state, empty at first, or None if another run holds the lease."""
 
     def save(self, state: str, *, owner: str, until: float) -> bool:
-        """Save the state, and set the lease to expire at ``until``. An ``until`` of 0 releases the lease.
-
-        Return False if another run has taken the lease.
-        """
+        """Save the state, and renew the lease, or release it if ``until`` is 0. Return False if it's lost."""
 
 
 class MemoryCheckpoint:
@@ -96,15 +90,7 @@ class _LeaseLost(Exception):
 
 
 class Run:
-    """The part of a reconciliation run that one invocation performs.
-
-    A run goes through a bucket's S3 object keys in order, and counts what it finds.
-
-    Attributes:
-        progress: The state to save in the checkpoint, so that the next invocation can resume. It holds the last
-            finished S3 key (``progress.after``) and the counters as they were at that key.
-        counts: The run's current counters, which may already include S3 keys after ``progress.after``.
-    """
+    """One invocation's part of a run. ``progress`` is as of the last finished key, and ``counts`` may be ahead."""
 
     def __init__(
         self, checkpoint: Checkpoint, runtime: Runtime, seconds: float, on_progress: OnProgress | None = None
@@ -123,7 +109,6 @@ class Run:
         return self._stop_at - self._runtime.monotonic()
 
     def resume(self, names: Sequence[str]) -> None:
-        """Set ``counts`` to the counters in ``progress``. Any of ``names`` that ``progress`` lacks starts at 0."""
         self.counts = dict.fromkeys(names, 0) | self.progress.counts
         self._counts_before = dict(self.counts)
 
@@ -176,16 +161,7 @@ class Reconciliation(ABC):
         self._runtime = runtime
 
     def run_if_due(self, *, remaining_seconds: float) -> Report:
-        """Continue the unfinished run, or start one if it is due.
-
-        Args:
-            remaining_seconds: The time available for this call, such as the Lambda invocation's remaining time.
-
-        Raises:
-            AccessDenied: Access to an object was denied.
-            ReadRefused: A table or the bucket rejected a read.
-            Unavailable: A service didn't respond. The next call resumes the run.
-        """
+        """Continue the unfinished run, or start one if it's due. After `Unavailable`, the next call resumes the run."""
         return self._call(remaining_seconds, only_if_due=True)
 
     def run(
@@ -195,21 +171,12 @@ class Reconciliation(ABC):
         restart: bool = False,
         on_progress: OnProgress | None = None,
     ) -> Report:
-        """Continue the unfinished run, or start one. Raises the same errors as `run_if_due`.
-
-        Args:
-            remaining_seconds: The time available for this call.
-            restart: Whether to start from the beginning, even if a run is unfinished.
-            on_progress: Called periodically with the run's counters.
-        """
+        """Continue the unfinished run, or start one. With ``restart``, always start from the beginning."""
         return self._call(remaining_seconds, restart=restart, on_progress=on_progress)
 
     @abstractmethod
     def _compare(self, run: Run) -> bool:
-        """Compare the bucket's objects with the table rows that track them, starting after ``run.progress.after``.
-
-        Return True once the last key has been compared, or False if time runs out first.
-        """
+        """Compare the objects after ``run.progress.after`` with their rows. Return False if time runs out."""
 
     @abstractmethod
     def _emit(self, run: Run) -> None:
@@ -295,10 +262,7 @@ class Progress:
 
     @classmethod
     def from_json(cls, text: str, *, scope: str) -> Progress | None:
-        """Parse a checkpoint from any release, or return None if its format is unknown.
-
-        ``scope`` is the bucket or prefix being reconciled. It's assumed for a checkpoint that doesn't record one.
-        """
+        """Parse any release's checkpoint, or return None for an unknown format. ``scope`` is a default."""
         if not text:
             return cls()
         try:

@@ -22,11 +22,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnreceivedPayload:
-    """A payload in S3 whose event a consumer is still waiting for.
-
-    An event that was published more than once can have several payloads, and only the newest is reported.
-    ``message_id`` is None if the object's metadata can't be read.
-    """
+    """The newest payload of an event that a consumer still awaits. ``message_id`` is None if it can't be read."""
 
     key: str = field(repr=False)
     tenant_id: str
@@ -36,31 +32,20 @@ class UnreceivedPayload:
 
 
 def is_unreceived(key: str, rows: Sequence[InboxRow | OutboxRow], is_idle: Callable[[InboxRow], bool]) -> bool:
-    """Return whether the message for the payload at ``key`` may have been lost, given the event's rows.
-
-    If the event has inbox rows, one of them must be waiting for another delivery. Otherwise, if it has outbox rows, one
-    of them must have been sent.
-    """
+    """Return whether a message may have been lost: an inbox row awaits it or, without any, an outbox row was sent."""
     if received := [row for row in rows if isinstance(row, InboxRow)]:
         return any(row.payload_key == key and is_idle(row) for row in received)
     return not rows or any(row.state == "SENT" and row.payload_key == key for row in rows)
 
 
 def newest_of_each_event(payloads: Iterable[tuple[ListedObject, KeyParts]]) -> list[tuple[ListedObject, KeyParts]]:
-    """Return the most recently written S3 object for each event.
-
-    An event that was published more than once can have several objects. Objects belong to the same event if their keys
-    have the same tenant and ID hash.
-    """
+    """Return the newest object of each event, which has several if it was published more than once."""
     by_age = sorted(payloads, key=lambda payload: (payload[0].last_modified, payload[1].generation))
     return list({(parts.tenant_id, parts.id_hash): (listed, parts) for listed, parts in by_age}.values())
 
 
 def described(objects: ObjectReader, bucket: str, payload: tuple[ListedObject, KeyParts]) -> UnreceivedPayload:
-    """Return the identifying details of a payload in S3 whose message may have been lost.
-
-    The event's ID is read from the object's metadata, because the object's key contains only a hash.
-    """
+    """Describe a payload. The event's ID is read from the object's metadata, because the key has only a hash."""
     listed, parts = payload
     try:
         stored = objects.head(bucket=bucket, key=listed.key, version_id=None)

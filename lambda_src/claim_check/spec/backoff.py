@@ -16,12 +16,7 @@ MIN_RECEIVE_COUNT: Final = 50
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backoff:
-    """Exponential backoff with jitter. Each delay is between 50% and 100% of its ceiling.
-
-    Attributes:
-        base: The ceiling of the first delay, in seconds. The ceiling doubles with each failure.
-        cap: The longest delay, in seconds.
-    """
+    """Exponential backoff, in seconds. A delay is 50% to 100% of a ceiling that doubles from ``base`` to ``cap``."""
 
     base: float = 2
     cap: float = 900
@@ -31,10 +26,7 @@ class Backoff:
         return min(self.cap, self.base * 2.0 ** min(max(failures, 1) - 1, 30))
 
     def pause(self, failures: int, fraction: float) -> float:
-        """Return the delay after the given number of failures, in seconds.
-
-        ``fraction`` is a random number in [0, 1) that provides the jitter.
-        """
+        """Return the delay in seconds after some failures. ``fraction``, a random number in [0, 1), is the jitter."""
         ceiling = self.ceiling(failures)
         return ceiling / 2 + fraction * ceiling / 2
 

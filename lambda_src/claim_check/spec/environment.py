@@ -82,12 +82,7 @@ class Settings:
 
     @classmethod
     def from_environment(cls, variables: Mapping[str, str]) -> Self:
-        """Read the settings from environment variables, such as ``os.environ``.
-
-        Raises:
-            InvalidSetting: A variable is missing, malformed, or retired. The message gives its name, its value, and
-                what is allowed.
-        """
+        """Read the settings from variables. Raise `InvalidSetting` if one is missing, malformed, or retired."""
         reject_retired_variables(variables)
         kinds = _kinds(cls)
         given = {}
@@ -101,11 +96,7 @@ class Settings:
 
     @classmethod
     def to_environment(cls, **values: object) -> dict[str, str]:
-        """Convert field values to environment variables, omitting None. Strings can be CDK tokens.
-
-        Raises:
-            TypeError: A keyword doesn't name a field.
-        """
+        """Convert field values to variables, omitting None. Strings can be CDK tokens. Other names raise."""
         if unknown := values.keys() - _kinds(cls).keys():
             raise TypeError(f"{cls.__name__} has no field {', '.join(sorted(unknown))}")
         return {cls.variable(name): _written(value) for name, value in values.items() if value is not None}

@@ -11,9 +11,6 @@ def module_and_function(reference: str) -> tuple[str, str]:
 
 
 def names_a_function(reference: str) -> bool:
-    """Return whether a string has the form ``package.module:function`` or ``package.module.function``.
-
-    Module names can contain hyphens, which `importlib` accepts.
-    """
+    """Return whether a string is ``package.module:function``, or its dotted form. Modules can have hyphens."""
     module, function = module_and_function(reference)
     return function.isidentifier() and all(name.replace("-", "_").isidentifier() for name in module.split("."))

@@ -154,11 +154,7 @@ WORKER_GRACE_SECONDS: Final = 5.0
 
 
 def part_bytes(content_length: int, *, at_least: int = DEFAULT_PART_BYTES) -> int:
-    """Return the part size for a multipart upload, in bytes.
-
-    The size is ``at_least``, unless that would take more than 10,000 parts. Then it's the smallest whole number of MiB
-    that stays within 10,000 parts.
-    """
+    """Return ``at_least``, or the smallest whole number of MiB that keeps an upload within 10,000 parts."""
     if content_length <= at_least * S3_MAX_PARTS:
         return at_least
     return -(-content_length // (S3_MAX_PARTS * MIB)) * MIB

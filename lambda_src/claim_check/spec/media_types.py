@@ -60,10 +60,7 @@ def has_extension(media_type: str) -> bool:
 
 
 def media_type_of(name: str) -> str:
-    """Return the media type for a file name, or `UNKNOWN_TYPE`.
-
-    A compressed file such as ``a.csv.gz`` is unknown too, because ``text/csv`` wouldn't describe its bytes.
-    """
+    """Return a file name's media type, or `UNKNOWN_TYPE`, even for ``a.csv.gz``, whose bytes aren't ``text/csv``."""
     if common := _COMMON.get(PurePath(name).suffix.lower()):
         return common
     media_type, compression = mimetypes.guess_type(name)

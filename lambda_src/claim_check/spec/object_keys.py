@@ -48,10 +48,7 @@ ARCHIVE_PREFIXES: Final = (ARCHIVE_PREFIX, FORMER_ARCHIVE_PREFIX)
 
 
 def id_hash(idempotency_key: str) -> str:
-    """Return the first 32 hex digits of an idempotency key's SHA-256.
-
-    This hash identifies the event in object keys and inbox rows.
-    """
+    """Return the hash that stands for an idempotency key in object keys and inbox rows."""
     return hashlib.sha256(idempotency_key.encode()).hexdigest()[:ID_HASH_LENGTH]
 
 
@@ -104,9 +101,6 @@ def key_hash(key: str) -> str:
 
 
 def message_group(tenant_id: str, group_id: str) -> str:
-    """Return the SQS message group ID for an event. It includes the tenant, so one tenant can't block another.
-
-    The ID is ``{tenant}#{group}``, or the SHA-256 of that string if it's longer than SQS allows.
-    """
+    """Return ``{tenant}#{group}``, so that one tenant can't block another, or its SHA-256 if it's too long."""
     group = f"{tenant_id}#{group_id}"
     return group if len(group) <= GROUP_ID_MAX_LENGTH else hashlib.sha256(group.encode()).hexdigest()

@@ -27,10 +27,7 @@ SHORTEN_POLICY: Final = (
 def session_policy(
     tenant_id: str, *, partition: str, bucket: str, foreign: ForeignMessages | None, load_from: Sequence[DropLocation]
 ) -> str:
-    """Return a tenant's session policy as JSON.
-
-    The session policy restricts only the resources. The role's own policy restricts the actions.
-    """
+    """Return a tenant's session policy, which restricts the resources. The role's own policy restricts the actions."""
     folders = foreign.locations(tenant_id, own_only=True) if foreign else []
     locations = [(name, f"{prefix}*") for name, prefix in folders]
     locations += [(drop.bucket, _key_pattern(drop, load_from)) for drop in load_from if drop.tenant_id == tenant_id]

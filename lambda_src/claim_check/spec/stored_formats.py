@@ -76,7 +76,6 @@ def outbox_destination_names(name: str, as_passed: object) -> list[str]:
 
 
 def former_dead_letter_key(sqs_message_id: str) -> str:
-    """Return 0.1's form of `claim_check.spec.tables.dead_letter_key`."""
     return f"{FORMER_DEAD_LETTER_PREFIX}#{sqs_message_id}"
 
 
@@ -161,5 +160,4 @@ def is_former_reason(value: str | bytes) -> bool:
 
 
 def former_upload_key(idempotency_key: str) -> str:
-    """Return the idempotency key that 0.1 gave the direct upload with this key."""
     return idempotency_key.removeprefix("upload:")

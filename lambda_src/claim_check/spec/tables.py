@@ -65,10 +65,7 @@ def to_item(row: DataclassInstance) -> dict[str, Any]:
 
 
 def from_item(row: type[_Row], item: Mapping[str, Any], **known: Any) -> _Row:
-    """Convert an item to a row, ignoring any attributes that a newer version added.
-
-    A malformed item becomes a row in the `UNKNOWN_FORMAT` state, so that it doesn't stop other rows from being read.
-    """
+    """Convert an item, ignoring newer attributes. A malformed one gets `UNKNOWN_FORMAT`, so that it stops no read."""
     values = dict(known)
     fits = True
     for field, name in attribute_names(row).items():
@@ -138,12 +135,10 @@ _ENOUGH_SIGNS: Final = 4
 
 
 def is_inbox_row(item: Mapping[str, Any]) -> bool:
-    """Return whether a DynamoDB item is an inbox row of any release, even a damaged one."""
     return _is_row(item, _INBOX_SIGNS, belongs_to=item.get("consumer"))
 
 
 def is_outbox_row(item: Mapping[str, Any]) -> bool:
-    """Return whether a DynamoDB item is an outbox row of any release, even a damaged one."""
     return _is_row(item, _OUTBOX_SIGNS, belongs_to=item.get("destination"))
 
 
@@ -170,12 +165,7 @@ def _is_row(item: Mapping[str, Any], signs: tuple[str, ...], *, belongs_to: obje
 
 
 def state_condition(placeholder: str, state: str, former_states: Mapping[str, str]) -> tuple[str, dict[str, str]]:
-    """Build a DynamoDB condition expression that matches the rows in ``state``.
-
-    Older rows may store the state under a former name, so the expression accepts every name that `stored_names`
-    returns. The result is the expression and its ``ExpressionAttributeValues``. The expression refers to the state
-    attribute as ``#state``.
-    """
+    """Return a condition on ``#state`` that accepts all of `stored_names`, and its ``ExpressionAttributeValues``."""
     present, *former = stored_names(state, former_states)
     values = {placeholder: present} | {f"{placeholder}Former{number}": name for number, name in enumerate(former)}
     if not former:
@@ -184,10 +174,7 @@ def state_condition(placeholder: str, state: str, former_states: Mapping[str, st
 
 
 def unknown_state(table: str, state: str) -> UnsupportedVersion:
-    """Return the error for an inbox, outbox, or ledger row whose state this version doesn't recognize.
-
-    Such a row must not be changed.
-    """
+    """Return the error for a row whose state this version doesn't recognize, and which must not be changed."""
     what = "a format" if state == UNKNOWN_FORMAT else f"a state, {str(state)[:40]!r},"
     return UnsupportedVersion(
         f"the {table} row has {what} that this version does not know. Fix: upgrade to the version that wrote it"
@@ -205,15 +192,11 @@ def inbox_key(*, consumer: str, tenant_id: str, idempotency_key: str) -> str:
 
 
 def inbox_key_of_hash(*, consumer: str, tenant_id: str, id_hash: str) -> str:
-    """Return the key of an inbox row when only the idempotency key's hash is known, such as from an object key."""
     return f"{consumer}#{tenant_id}#{id_hash}"
 
 
 def dead_letter_key(sqs_message_id: str) -> str:
-    """Return the inbox key for a dead-lettered message that is recorded by its SQS message ID.
-
-    This key is used if, for example, the message can't be decoded, or reuses another event's idempotency key.
-    """
+    """Return the key of a message that can't be recorded as its event, such as an undecodable or conflicting one."""
     return f"dead-letter#{sqs_message_id}"
 
 
@@ -222,10 +205,7 @@ def dead_letter_keys(sqs_message_id: str) -> list[str]:
 
 
 def upload_quota_key(counted: str) -> str:
-    """Return the key of an upload quota counter.
-
-    The key contains ``@``, which consumer names can't contain, so it never collides with an inbox row's key.
-    """
+    """Return a quota counter's key. Its ``@``, which no consumer name has, keeps it apart from the inbox's keys."""
     return f"@uploads#{counted}"
 
 
@@ -256,10 +236,7 @@ OUTBOX_GROUP_MARK: Final = "@"
 
 
 def outbox_key(*, destination: str, tenant_id: str, id_hash: str) -> str:
-    """Return the key of an event's outbox row for a destination.
-
-    ``id_hash`` is the hash of the idempotency key, which S3 object keys and inbox rows also use.
-    """
+    """Return the key of an event's outbox row for a destination."""
     return f"{destination}#{tenant_id}#{id_hash}"
 
 

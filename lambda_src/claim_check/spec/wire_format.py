@@ -98,21 +98,14 @@ _DELIVERY_ID: Final = re.compile("[0-9a-f]{64}")
 
 
 class OrdinaryDomainRef(dict[str, str | int]):
-    """A ``domain_ref`` that tells the library not to treat its event as a webhook delivery.
+    """A ``domain_ref`` whose ``webhook.*`` keys are the publisher's data, even if its event looks like a delivery.
 
-    A delivery is an internal message for one webhook endpoint. The library recognizes it by a message ID of 64 hex
-    digits and a ``webhook.endpoint`` key in ``domain_ref``. A publisher's own event can have both by coincidence.
-
-    With this type, the ``webhook.*`` keys are treated as the publisher's data, and the event's envelope is marked with
-    `FOR_ALL_ENDPOINTS`.
+    Its envelope is marked with `FOR_ALL_ENDPOINTS`.
     """
 
 
 def is_webhook_delivery(message_id: str | None, idempotency_key: str | None, domain_ref: Mapping[str, object]) -> bool:
-    """Return whether these fields identify a message as a delivery to a single webhook endpoint.
-
-    If it isn't a delivery, any ``webhook.*`` keys in ``domain_ref`` are just the publisher's own data.
-    """
+    """Return whether a message is a delivery to one endpoint. If not, any ``webhook.*`` keys are the publisher's."""
     if ENDPOINT not in domain_ref or message_id is None or isinstance(domain_ref, OrdinaryDomainRef):
         return False
     return idempotency_key in {None, message_id} and _DELIVERY_ID.fullmatch(message_id) is not None

@@ -75,10 +75,7 @@ def _build_one(connection: Connection, name: str, definition: str, ends: float) 
 
 @contextmanager
 def _canceled_at(connection: Connection, ends: float) -> Iterator[None]:
-    """Cancel any statement of the ``with`` block that is running at or after the monotonic time ``ends``.
-
-    This avoids ``statement_timeout``, which would affect other clients behind a connection pooler.
-    """
+    """Cancel statements from the monotonic time ``ends``. Behind a pooler, ``statement_timeout`` affects others."""
     if math.isinf(ends):
         yield
         return

@@ -66,7 +66,6 @@ SELECT CASE WHEN (SELECT count(*) FROM first_pending) <= {MAX_GROUPS} THEN ARRAY
 
 
 def has_indexes(database: Database) -> bool:
-    """Return whether the database has the indexes that `due_keys` needs."""
     return not database.dsql and not database.execute(MISSING, [list(_INDEXES)], refused=ReadRefused)
 
 

@@ -121,7 +121,6 @@ class Reset:
         self.note_harmless()
 
     def note_harmless(self) -> None:
-        """Record that a statement leaves the session as it is."""
         self._harmless_texts += 1
 
     def note_statement(self) -> None:

@@ -66,22 +66,14 @@ _SHA256: Final = re.compile("[0-9a-f]{64}", re.ASCII)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Declaration:
-    """A client's description of the event that it wants to publish, and of the file that it uploads.
-
-    Attributes:
-        event: The event, without its payload. Its idempotency key begins with `IDENTITY_PREFIX`, unless the upload
-            began under version 0.1, which had no prefix.
-    """
+    """A client's description of its file and event. The idempotency key lacks `IDENTITY_PREFIX` if 0.1 began it."""
 
     event: Event
     sha256: str
     content_length: int
 
     def object_keys(self, idempotency_key: str | None = None) -> Iterator[str]:
-        """Yield the S3 keys that the upload could be stored under, in the order in which they're tried.
-
-        ``idempotency_key`` defaults to the event's idempotency key.
-        """
+        """Yield the keys that the upload could be stored under, in the order in which they're tried."""
         for generation in range(MAX_GENERATIONS):
             yield object_keys.object_key(
                 tenant_id=self.event.tenant_id,
@@ -94,11 +86,7 @@ class Declaration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Grant:
-    """Permission to upload one file, in the form of a presigned PUT.
-
-    Attributes:
-        confirm_within_seconds: How long the client has to confirm after uploading.
-    """
+    """Permission to upload one file, as a presigned PUT, and how long the client then has to confirm it."""
 
     put: SignedPut = field(repr=False)
     expires_at: float
@@ -106,11 +94,7 @@ class Grant:
 
 
 def to_declaration(document: object, *, max_bytes: int) -> Declaration:
-    """Parse and validate the JSON in which a client describes the file that it wants to upload, and its event.
-
-    Raises:
-        InvalidEvent: A field is missing, unknown, or invalid.
-    """
+    """Parse a client's declaration. Raise `InvalidEvent` if a field is missing, unknown, or invalid."""
     declared = invocation.read_object(document, known=FIELDS)
     for name in REQUIRED:
         if declared.get(name) is None or declared[name] == "":
@@ -140,10 +124,7 @@ def to_declaration(document: object, *, max_bytes: int) -> Declaration:
 
 
 def _event(declared: Mapping[str, Any]) -> Event:
-    """Build an `Event` from the fields of a client's upload request.
-
-    The idempotency key gets the prefix ``upload:``, so that a client can't take the key of a producer's event.
-    """
+    """Build the event. Its idempotency key gets a prefix, so that a client can't take that of a producer's event."""
     event = Event(**invocation.event_fields(declared), payload=b"")
     key = f"{IDENTITY_PREFIX}{event.idempotency_key or event.message_id}"
     return replace(event, idempotency_key=key)
@@ -161,10 +142,7 @@ class Uploads:
         runtime: Runtime = Runtime(),
         quota: Callable[[str], bool] | None = None,
     ) -> None:
-        """Assemble the service from its parts.
-
-        ``quota`` is a function that counts a tenant's request, and returns whether the request is allowed.
-        """
+        """``quota`` counts a tenant's request, and returns whether it's allowed."""
         self._store = store
         self._producer = producer
         self._settings = settings
@@ -172,18 +150,13 @@ class Uploads:
         self._quota = quota
 
     def grant(self, document: object, *, tenant_id: str | None = None) -> Grant:
-        """Return a presigned PUT request with which a client can upload one file straight to S3.
+        """Return a presigned PUT for a declaration. ``tenant_id`` is the caller's, or None to allow any tenant.
 
-        Repeating the call gives the same S3 key, until the object there is too old to confirm.
-
-        Args:
-            document: The JSON *declaration*, in which the client describes its file and the event to publish.
-            tenant_id: The tenant that the caller is restricted to, or None to allow any tenant.
+        Repeating the call gives the same key, until the object there is too old to confirm.
 
         Raises:
             InvalidEvent: The declaration is invalid, or the upload isn't allowed.
-            AccessDenied: S3 denied the check for an existing object.
-            Unavailable: S3 throttled the request, failed, or didn't respond.
+            AccessDenied, Unavailable: S3 denied the check for an existing object, or didn't complete it.
         """
         declared = self._declared(document, tenant_id)
         event = declared.event
@@ -222,18 +195,12 @@ class Uploads:
         )
 
     def confirm(self, document: object, *, tenant_id: str | None = None, trace_header: str | None = None) -> Published:
-        """Publish an upload's event. This is safe to repeat, because consumers treat a second message as a duplicate.
-
-        Args:
-            document: The same declaration that was used for the grant.
-            tenant_id: The tenant that the caller is restricted to, or None to allow any tenant.
-            trace_header: The value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
+        """Publish the event of a granted declaration. It's safe to repeat, because consumers drop the duplicate.
 
         Raises:
             InvalidEvent: The declaration is invalid, or the upload was rejected. Nothing was published.
-            AccessDenied: S3 denied access to the object.
-            Unavailable: S3 throttled the request, failed, or didn't respond.
-            PublishError: Publishing failed, or its outcome is unknown. It's safe to confirm again.
+            AccessDenied, Unavailable: S3 denied access to the object, or didn't complete the request.
+            PublishError: Publishing failed, or its outcome is unknown.
         """
         declared = self._declared(document, tenant_id)
         key, stored = self._uploaded(declared)
@@ -278,12 +245,7 @@ class Uploads:
         return self._with_stored_identity(declared)
 
     def _with_stored_identity(self, declared: Declaration) -> Declaration:
-        """Return the client's upload request, with the old form of its idempotency key if version 0.1 began the upload.
-
-        Version 0.1 didn't add `IDENTITY_PREFIX` to the key. For an upload that began under 0.1, this returns a copy of
-        ``declared`` without the prefix, so that consumers recognize a repeated confirmation as a duplicate. Otherwise,
-        ``declared`` is returned unchanged.
-        """
+        """Drop `IDENTITY_PREFIX` if version 0.1 began the upload, so that confirming again is still a duplicate."""
         former_key = former_upload_key(str(declared.event.idempotency_key))
         former = dict(self._direct_uploads(declared, former_key))
         if former_key.startswith(IDENTITY_PREFIX):  # unprefixed, this key could belong to another upload
@@ -297,10 +259,7 @@ class Uploads:
         return replace(declared, event=replace(declared.event, idempotency_key=former_key))
 
     def _direct_uploads(self, declared: Declaration, idempotency_key: str | None) -> Iterator[tuple[str, StoredObject]]:
-        """Yield the S3 key and metadata of each direct upload that has this idempotency key.
-
-        Objects that a producer wrote are skipped.
-        """
+        """Yield the key and metadata of each direct upload with this idempotency key, skipping other objects."""
         missing = 0
         for key in declared.object_keys(idempotency_key):
             stored = self._store.head(bucket=self._settings.bucket, key=key)
@@ -317,14 +276,7 @@ class Uploads:
             return {TAG_STATE: TAG_UNCONFIRMED}
 
     def _free_key(self, declared: Declaration) -> str:
-        """Return the S3 key to use for an upload.
-
-        Each upload has a fixed sequence of candidate keys, and the first usable key is returned. A key is usable in
-        either of these cases:
-
-        - No object exists under the key yet.
-        - The existing object is uncompressed and no older than ``upload_confirm_seconds``, so `confirm` can accept it.
-        """
+        """Return the first key that's unused, or has an object that is uncompressed and recent enough for `confirm`."""
         for key in declared.object_keys():
             stored = self._store.head(bucket=self._settings.bucket, key=key)
             if stored is None or not (self._is_old(stored) or is_compressed(stored)):
@@ -401,10 +353,7 @@ def _not_uploaded() -> UploadRefused:
 
 
 def _verify(declared: Declaration, stored: StoredObject) -> None:
-    """Check that an uploaded object has the size, SHA-256, content type, and tenant given in the upload request.
-
-    The check uses the SHA-256 that S3 computed for the whole object.
-    """
+    """Check an object's size, content type, tenant, and the SHA-256 that S3 computed, against the declaration."""
     checks: tuple[tuple[str, Any, Any], ...] = (
         ("contentLength", stored.content_length, declared.content_length),
         ("sha256", stored.sha256, declared.sha256),

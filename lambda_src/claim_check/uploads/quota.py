@@ -17,11 +17,7 @@ HOUR_SECONDS: Final = 3600
 def hourly_quota(
     client: DynamoDBClient, table: str, limit: int, *, now: Callable[[], float], name: str = ""
 ) -> Callable[[str], bool]:
-    """Return a function that counts one request toward a tenant's quota for the current hour.
-
-    The function returns True if the request is allowed, and False if the tenant has already reached ``limit``.
-    ``name`` separates the counters of several APIs that share a table.
-    """
+    """Return a function that counts a tenant's request to the API ``name``, and says whether it's allowed."""
     suffix = f"#{name}" if name else ""
 
     def take(tenant_id: str) -> bool:

@@ -121,15 +121,7 @@ class Breaker:
 
 
 def _needs_turn(endpoint: Endpoint, attempt: int) -> bool:
-    """Return whether a webhook delivery attempt must wait until the circuit breaker lets it through.
-
-    The breaker lets waiting attempts through one at a time. Every attempt waits if the endpoint has never been tried,
-    or if its last request timed out.
-
-    After repeated failures, retries wait. A new event's first attempt doesn't wait, because its result shows whether
-    the endpoint is down or only fails on certain events. If the last failure was a 429 response, first attempts wait
-    too.
-    """
+    """Return whether an attempt must wait for the breaker. The module's docstring says why."""
     if _may_hang(endpoint):
         return True
     return endpoint.failures >= FAILURES and (attempt > 1 or _is_throttled(endpoint))
@@ -144,9 +136,5 @@ def _is_throttled(endpoint: Endpoint) -> bool:
 
 
 def _may_hang(endpoint: Endpoint) -> bool:
-    """Return whether the endpoint has never been tried, or its last request timed out.
-
-    Such an endpoint may never respond, and concurrent requests to it would tie up every Lambda invocation. The circuit
-    breaker therefore lets only one request through at a time.
-    """
+    """Return whether an endpoint is untried or has timed out, so that requests could tie up every invocation."""
     return endpoint.last_answer in {None, TIMEOUT}

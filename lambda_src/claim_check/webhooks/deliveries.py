@@ -34,12 +34,7 @@ _ESCAPE: Final = "~"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WebhookMessage:
-    """The content of a delivery.
-
-    Attributes:
-        payload: The event's inline payload, or its claim.
-        domain_ref: The event's ``domain_ref``, as it was published.
-    """
+    """The content of a delivery, with ``domain_ref`` as it was published."""
 
     endpoint_id: str
     payload: Inline | Claim

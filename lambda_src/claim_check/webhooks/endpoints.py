@@ -65,11 +65,6 @@ class Endpoint:
     tenant_in_id: bool = field(default=False, compare=False)
 
     def __post_init__(self) -> None:
-        """Validate the fields that users supply.
-
-        Raises:
-            InvalidSetting: A name or the URL is malformed.
-        """
         _check_url(self.url)
         if not all(map(is_name, (self.key, self.endpoint_id, *self.event_types))):
             raise InvalidSetting("an endpoint's tenant, ID, and event types must be 1 to 128 letters, digits and . _ -")
@@ -80,14 +75,7 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryEntry:
-    """The result of one delivery attempt.
-
-    Attributes:
-        attempt: The attempt number, starting at 1. It starts over after a redrive.
-        at: When the attempt ended, in epoch seconds.
-        answer: The status code as a string, or the reason that there was no response, such as ``timeout``.
-        status: The status code, or None if there was no response.
-    """
+    """One attempt's result, as in `Answer`. Attempts count from 1, and again after a redrive."""
 
     attempt: int
     at: float
@@ -108,35 +96,22 @@ class EndpointTable(Protocol):
         """Return an endpoint, or None if it has been removed."""
 
     def take_turn(self, endpoint: Endpoint, *, until: float) -> bool:
-        """Try to acquire the right to send the next request to an endpoint, and return whether that succeeded.
+        """Take the next request's turn by setting ``open_until`` and clearing ``next_rank``.
 
-        This is used while the circuit breaker allows only one request at a time. It sets ``open_until`` to ``until``,
-        so that other deliveries wait, and clears any reservation made with `reserve_turn`. It fails if ``open_until``
-        has changed since ``endpoint`` was read.
+        Return False if ``open_until`` has changed since ``endpoint`` was read.
         """
 
     def reserve_turn(self, endpoint: Endpoint, rank: str) -> None:
-        """Record that a waiting delivery is next in line to be sent to a failing endpoint.
-
-        ``rank`` is the delivery's priority, and a lower value takes precedence. The value is stored in the endpoint's
-        ``next_rank``. Do nothing if ``next_rank`` already holds a lower value, or if the endpoint has no failures.
-        """
+        """Reserve a failing endpoint's next turn, unless ``next_rank`` is lower than ``rank`` or it has no failures."""
 
     def mark_slow(self, endpoint: Endpoint) -> None:
         """Record a timeout as the endpoint's last response."""
 
     def record_failure(self, endpoint: Endpoint, answer: str, *, now: float, open_until: float | None) -> None:
-        """Add one to the endpoint's count of consecutive failures.
-
-        If ``open_until`` is given, keep the endpoint's circuit breaker open until that time, in epoch seconds. If the
-        breaker has opened since ``endpoint`` was read, its pause is never shortened.
-        """
+        """Count a failure, and keep the breaker open until ``open_until``, if given. A newer pause isn't shortened."""
 
     def record_success(self, endpoint: Endpoint, answer: str, *, now: float) -> None:
-        """Close the endpoint's circuit breaker by resetting its failure count.
-
-        If a waiting delivery has reserved the right to be sent next (``next_rank``), that reservation is cleared too.
-        """
+        """Close the breaker by resetting the failure count, and clear ``next_rank``."""
 
     def add_history(self, endpoint: Endpoint, delivery_id: str, entry: HistoryEntry, *, expires_at: int) -> None:
         """Add an entry to a delivery's history, which may be deleted at ``expires_at`` (epoch seconds)."""

@@ -52,13 +52,7 @@ _NO_ROUTE: Final = frozenset({errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.ENE
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """An endpoint's response, or the reason that there was none.
-
-    Attributes:
-        text: The status code as a string, or the reason that there was no response, such as ``timeout``.
-        status: The status code, or None if there was no response.
-        retry_after: The delay that the ``Retry-After`` header asks for, in seconds, or None.
-    """
+    """An endpoint's response. ``text`` is its status, or why there was none. ``retry_after`` is in seconds."""
 
     text: str
     status: int | None = None
@@ -79,13 +73,7 @@ class Answer:
 def post(
     url: str, body: bytes, headers: Mapping[str, str], *, allow_private: bool, now: float, on_slow: Callable[[], object]
 ) -> Answer:
-    """POST a body, and return the endpoint's response or the reason that there was none.
-
-    ``on_slow`` is called if the request takes longer than `SLOW_SECONDS`.
-
-    Raises:
-        Unavailable: This process has no thread, socket, or memory for the request, or the address can't be checked.
-    """
+    """POST a body, and call ``on_slow`` after `SLOW_SECONDS`. Only a fault of this process raises `Unavailable`."""
     request = _Request(url, allow_private=allow_private)
     # Only a thread can enforce the deadline: a DNS lookup can't be interrupted, and socket timeouts reset on each byte.
     thread = ThreadPoolExecutor(1, "request")
@@ -209,22 +197,14 @@ class _Pool(HTTPSConnectionPool):
 
 @cache
 def _tls(*, for_address: bool) -> ssl.SSLContext:
-    """Return a TLS context that trusts the system's certificates, or those in ``SSL_CERT_FILE``.
-
-    The context is cached, because certificates are slow to load.
-    """
+    """Trust the system's certificates, or those in ``SSL_CERT_FILE``. This is cached, because they load slowly."""
     context = ssl.create_default_context()
     context.check_hostname = not for_address  # urllib3 checks IP addresses itself; 1.26 doesn't pass them to TLS
     return context
 
 
 def _no_answer(error: Exception) -> Answer:
-    """Convert a failed request's exception into an `Answer` with no status code and a reason, such as ``timeout``.
-
-    Raises:
-        Unavailable: This process ran out of a resource, such as memory or file descriptors. That isn't the endpoint's
-            fault.
-    """
+    """Describe a failed request. Raise `Unavailable` if it's this process that ran out of a resource."""
     cause = next((argument for argument in error.args if isinstance(argument, Exception)), error)
     if isinstance(cause, ssl.SSLCertVerificationError):
         return Answer(f"certificate: {cause.verify_message}")
@@ -243,12 +223,7 @@ class ForbiddenAddress(Exception):
 
 
 def connect(host: str, port: int, *, allow_private: bool, timeout: float) -> socket.socket:
-    """Connect to one of a host's allowed addresses. The name is resolved only once, which prevents DNS rebinding.
-
-    Raises:
-        ForbiddenAddress: The host has no allowed address, so no connection was attempted.
-        OSError: The name is unknown, or no address accepted the connection within its share of the timeout.
-    """
+    """Connect to an allowed address, or raise `ForbiddenAddress`. Resolving only once prevents DNS rebinding."""
     addresses = [str(address[0]) for *_, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)]
     allowed = [address for address in addresses if allow_private or is_public(address)]
     failure: OSError | None = None

@@ -50,13 +50,7 @@ _Component = TypeVar("_Component", bound=Component[Any])
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """What the operator has named. Without any name, a command takes the only component, or all of them.
-
-    Attributes:
-        name: A component's name, with or without its stack.
-        function: The name of one of its Lambda functions, or of its worker.
-        is_ingest: Whether ``name`` was given as ``--ingest`` to a command that also accepts a consumer.
-    """
+    """What the operator has named, if anything. ``name`` may omit the stack, and ``function`` may be a worker."""
 
     name: str | None = None
     function: str | None = None
@@ -76,7 +70,6 @@ UNNAMED: Final = Target()
 
 
 def one_name(**options: str | None) -> str | None:
-    """Return the value of whichever mutually exclusive option was given, or None. Raise if several were given."""
     given = {f"--{option.replace('_', '-')}": value for option, value in options.items() if value is not None}
     if len(given) > 1:
         raise InvalidSetting(f"{' and '.join(given)} cannot be used together. Fix: pass only one of them")
@@ -136,7 +129,6 @@ class Catalog:
             raise
 
     def is_limited_by_shell(self, target: Target = UNNAMED) -> bool:
-        """Return whether the operator asked for everything, but the shell's variables select one consumer."""
         return target.is_empty and Consumer.describes(self.environment)
 
     def functions(self, stack: str | None = None) -> list[DeployedFunction]:

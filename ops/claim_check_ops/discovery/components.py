@@ -64,7 +64,6 @@ class Component(Generic[_Settings]):
 
     @classmethod
     def among(cls, functions: Iterable[DeployedFunction], name: str | None = None) -> list[Self]:
-        """Group functions into the components of this kind. With ``name``, return only those that have that name."""
         groups = defaultdict[tuple[str | None, ...], list[DeployedFunction]](list)
         for one in sorted(functions, key=lambda one: (not cls.describes(one.variables, name), one.deployed_name or "")):
             if cls.describes(one.variables):
@@ -94,7 +93,6 @@ class Component(Generic[_Settings]):
             ) from error
 
     def settings_with(self, **options: Any) -> _Settings:
-        """Parse the settings, after replacing those for which an option isn't None."""
         variables = {**self.function.variables, **self.settings_class.to_environment(**options)}
         return cast("_Settings", self.settings_class.from_environment(variables))
 

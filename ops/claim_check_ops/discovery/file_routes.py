@@ -25,11 +25,7 @@ _NAMED_TENANTS: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class RouteFault:
-    """A problem with the EventBridge route that takes notifications of uploaded files from S3 to a consumer's queue.
-
-    Normally, ``text`` explains why notifications don't reach the queue. If ``is_certain`` is false, the route couldn't
-    be checked, and ``text`` explains why not.
-    """
+    """Why S3's notifications don't reach a queue or, unless it ``is_certain``, why that couldn't be checked."""
 
     text: str
     command: str | None = None
@@ -52,10 +48,7 @@ class _Rule:
 
 
 def route_faults(queue_arn: str, locations: Sequence[DropLocation]) -> list[RouteFault]:
-    """Return the problems that stop files in these locations from reaching a queue.
-
-    A failed AWS request doesn't raise. It's returned as a fault with ``is_certain=False``.
-    """
+    """Return what stops these locations' files from reaching a queue. A failed request is an uncertain fault."""
     faults = []
     rules = None
     try:
@@ -133,10 +126,7 @@ def _keys_of(condition: object) -> KeyFilter:
 
 
 def _overlaps(keys: KeyFilter, location: DropLocation) -> bool:
-    """Return whether any object key could match both the filter and the location.
-
-    It's enough to test one key, built from the longer prefix and the longer suffix.
-    """
+    """Return whether a key could match both. It's enough to test the one with the longer prefix and longer suffix."""
     key = max(keys.prefix, location.prefix, key=len) + max(keys.suffix, location.suffix, key=len)
     return keys.matches(key) and location.contains(location.bucket, key)
 

@@ -31,7 +31,6 @@ def former_retention(queued_seconds: float) -> float:
 
 
 def former_retention_of(settings: ConsumerSettings) -> float:
-    """Return `former_retention` for a consumer's deployed queues, capped at its inbox's current retention."""
     urls = filter(None, (settings.queue_url, settings.dlq_url))
     try:
         former = former_retention(sum(get_queue(shared().sqs, url).retention_seconds for url in urls))

@@ -52,10 +52,7 @@ class CannotStart(Exception):
 
 
 def as_invoked(function: DeployedFunction) -> DeployedFunction:
-    """Name a function by the alias or version that its queue invokes, which may not run its latest code.
-
-    The function is returned unchanged if it has no such mapping, or if mappings can't be listed.
-    """
+    """Name a function by the alias or version that its queue invokes, if known. That may not run its latest code."""
     if function.name is None:
         return function
     queue = queue_name(function.queue_url or function.variables.get(IngestSettings.variable("queue_url"), ""))
@@ -87,13 +84,7 @@ class StartCheck:
         self.ended = False
 
     def poll(self) -> None:
-        """Call this repeatedly while waiting for the function to receive a message. It doesn't block.
-
-        The check begins `PATIENCE_SECONDS` after the first call, and a later call raises any failure that it has found.
-
-        Raises:
-            CannotStart: The function can't start.
-        """
+        """Start the check `PATIENCE_SECONDS` after the first call, without blocking. Later, raise `CannotStart`."""
         if self._failure is not None:
             raise CannotStart(self._failure)
         if self._due is None:

@@ -48,12 +48,7 @@ class Scope:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reconciled:
-    """The result of a run.
-
-    Attributes:
-        unreceived: Payloads that were never processed, because otherwise their inbox rows would still exist.
-        may_have_been_processed: Payloads without a row that are old enough for their rows to have expired.
-    """
+    """A run's result. Payloads without a row are ``unreceived``, unless they're old enough for it to have expired."""
 
     counts: Mapping[str, int]
     resumed: bool
@@ -244,10 +239,7 @@ def _readable_outboxes(outboxes: Mapping[str, str], on_skipped: Callable[[str], 
 
 
 class CheckpointFile(MemoryCheckpoint):
-    """A checkpoint that is stored in a file, for use by one command at a time.
-
-    Only the file's owner can read it, because it contains an object key.
-    """
+    """A checkpoint for one command at a time. Only the file's owner can read it, because it has an object key."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

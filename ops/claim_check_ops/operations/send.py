@@ -44,8 +44,6 @@ class File:
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """The result of publishing a file and, with ``--wait``, the state of its event."""
-
     file: File
     result: Published | Unpublished
     state: EventState | None = None
@@ -83,10 +81,7 @@ def _checked_file(name: str, max_bytes: int, **fields: Any) -> File:
 def send_files(
     producer: Producer, files: Sequence[File], on_progress: OnBatchProgress = lambda *_: None
 ) -> Iterator[Sent]:
-    """Send files in order, and yield each result as soon as it's known.
-
-    Small files are sent in batches, and large ones individually. On a FIFO queue, nothing is sent after a file fails.
-    """
+    """Send files in order, small ones in batches, and yield each result. On a FIFO queue, a failure ends that."""
     first_index = 0
     failed = False
     for batch in batches(files):
@@ -124,11 +119,7 @@ def batches(files: Sequence[File]) -> Iterator[list[File]]:
 
 
 def is_destination_implied(catalog: Catalog) -> bool:
-    """Return whether the destination is known without an option.
-
-    That is the case if an environment variable names the destination, or if all deployed functions publish to the same
-    topic or event bus.
-    """
+    """Return whether a variable names the destination, or all deployed functions publish to one topic or bus."""
     if ProducerSettings.variable("queue_url") in catalog.environment:
         return True
     destinations = {function.queue_url for function in catalog.inventory.functions if function.queue_url}

@@ -66,14 +66,7 @@ class Awaited:
 def awaited_behind(
     catalog: Catalog, destination: str, target: Target, *, first: Event, by_pipeline: bool, choices: Sequence[str]
 ) -> Awaited:
-    """Find the consumer that receives the events published to a queue, topic, or event bus.
-
-    ``by_pipeline`` says whether ``--pipeline`` chose the destination. ``choices`` are the subscribers to suggest if the
-    target must name one.
-
-    Raises:
-        InvalidSetting: The consumer can't be determined.
-    """
+    """Find the consumer that receives the events published to a queue, topic, or event bus."""
     variables = catalog.environment
     is_own_destination = variables.get(_QUEUE_URL, destination) == destination
     own_consumer = variables.get(StateSettings.variable("consumer"))
@@ -206,7 +199,6 @@ def _failed_attempt(awaited: Awaited, event: Published, state: EventState) -> st
 
 
 def _ended_attempts(state: EventState) -> int:
-    """Return how many of an unfinished event's attempts have ended."""
     if state.status == "retrying":
         return state.attempts
     return state.attempts - 1 if state.status == "processing" else 0

@@ -14,10 +14,7 @@ _LAMBDA_FOLDERS: Final = ("/var/task/", "/opt/")
 
 
 def worker_settings(deployed: DeployedFunction | None, options: Mapping[str, str]) -> ConsumerSettings:
-    """Parse this process's environment, overlaid with a deployed consumer's variables, and then with ``options``.
-
-    Memory and disk budgets that are set locally take priority, because they depend on this machine.
-    """
+    """Parse this process's variables, then the consumer's, then ``options``. Local memory and disk budgets win."""
     budgets = map(ConsumerSettings.variable, ("memory_budget_bytes", "temp_budget_bytes"))
     own = {name: os.environ[name] for name in budgets if name in os.environ}
     return ConsumerSettings.from_environment(

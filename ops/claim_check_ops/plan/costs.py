@@ -14,8 +14,6 @@ from claim_check_ops.plan.assumptions import AWS, MONTH_SECONDS
 if TYPE_CHECKING:
     from claim_check_ops.plan.workload import Workload
 
-if TYPE_CHECKING:
-    from claim_check_ops.plan.workload import Workload
 
 _LEAST_SHARE: Final = 0.01
 """The smallest saving that is worth listing, as a fraction of the total cost."""
@@ -24,10 +22,7 @@ _MAX_BATCHING_SECONDS: Final = 300
 
 
 def costs(work: Workload) -> dict[str, float]:
-    """Return the cost per message in USD, by service.
-
-    This is the steady-state cost, once payloads have begun to expire, without free tiers or discounts.
-    """
+    """Return the steady-state cost per message in USD, by service, without free tiers or discounts."""
     usd = AWS["usd"]
     stored = gb_months(work.in_s3 * work.object_bytes, work.retention_days + assumed.EXPIRY_DELAY_DAYS)
     gb_seconds = work.invocation_seconds(work.batch) * assumed.MEMORY_MIB / KIB
@@ -91,10 +86,7 @@ def savings(work: Workload) -> list[Saving]:
 
 
 def retention_advice(work: Workload) -> str:
-    """Return advice on which settings to change for a shorter retention.
-
-    The retention can't be set directly, because it's derived from several settings.
-    """
+    """Name the settings to change for a shorter retention, which is derived and can't be set directly."""
     days = _short_retention_days(work)
     advice = (
         f"To get a {days}-day retention, set retention=Duration.days(1), dead_letter_retention=Duration.days(3), and "

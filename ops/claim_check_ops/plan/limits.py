@@ -18,8 +18,6 @@ from claim_check_ops.shell.text import format_duration
 if TYPE_CHECKING:
     from claim_check_ops.plan.workload import Workload
 
-if TYPE_CHECKING:
-    from claim_check_ops.plan.workload import Workload
 
 _INDEX_WRITE_UNITS: Final[int] = OPEN_SHARDS * AWS["quotas"]["DynamoDB writes to a partition"]
 _TABLE_WRITE_UNITS: Final = 40_000

@@ -36,10 +36,7 @@ def sends(work: Workload) -> float:
 
 
 def gets(work: Workload) -> float:
-    """Return the number of S3 GET requests per message.
-
-    When an invocation reads several payloads concurrently, only one of those reads is split into ranged requests.
-    """
+    """Return the S3 GET requests per message. Of an invocation's concurrent reads, only one is split into ranges."""
     is_split = work.object_bytes >= ranges_from_bytes(assumed.MEMORY_MIB)
     ranges = math.ceil(work.object_bytes / RANGE_BYTES) if is_split else 1
     return work.in_s3 * (1 + (ranges - 1) / work.side_by_side(work.batch))
@@ -79,10 +76,7 @@ def _billed_requests(work: Workload, messages: float) -> float:
 
 
 def compressed_kept_bytes(work: Workload) -> float | None:
-    """Return the compressed size of the copy that the inbox keeps of an inline message.
-
-    Return None if the row fits in one write unit without compression.
-    """
+    """Return the compressed size of an inline message's copy, or None if its row already fits one write unit."""
     if assumed.INLINE_ROW_BYTES + _plain_kept_bytes(work) <= WRITE_UNIT_BYTES:
         return None
     return assumed.COMPRESSED_KEPT_BYTES + work.inline_bytes * assumed.COMPRESSED_KEPT_SHARE

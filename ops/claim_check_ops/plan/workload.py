@@ -18,15 +18,7 @@ def fits_inline(payload: float) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Workload:
-    """The inputs of a cost estimate.
-
-    Most fields are options of ``claim-check plan``. The command also varies the fields itself, to work out how much a
-    change such as turning off tracing would save.
-
-    Attributes:
-        publish_batch: The number of messages in each publish call.
-        full_batches: Whether Lambda waits for a full batch before it invokes the function.
-    """
+    """The inputs of an estimate. ``publish_batch`` is per publish call; with ``full_batches``, Lambda waits for one."""
 
     rate: float
     payload: float

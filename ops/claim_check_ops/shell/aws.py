@@ -76,11 +76,7 @@ def expiry_as_aws_error() -> Iterator[None]:
 
 
 def explained(error: BaseException) -> str:
-    """Return an error's message, with a hint added if AWS caused it.
-
-    For a missing resource, the hint names the account and Region. For a problem with the shell's AWS configuration,
-    such as missing credentials, the hint says how to fix the problem.
-    """
+    """Return an error's message, with a hint about a missing resource's account or the shell's AWS configuration."""
     text = str(error)
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ClientError | BotoCoreError):
@@ -111,11 +107,7 @@ def event_source_mappings(lambda_: Any) -> list[Any]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Queue:
-    """An SQS queue's attributes. The message counts are approximate.
-
-    Attributes:
-        described_at: The time of the response by SQS's clock, rounded down to a second, if it's known.
-    """
+    """An SQS queue's attributes, with approximate counts. ``described_at`` is by SQS's clock, rounded down."""
 
     url: str
     arn: str
@@ -142,12 +134,7 @@ class Queue:
 
 
 def find_queue(sqs: SQSClient, name: str) -> Queue | None:
-    """Look up a queue by name in the current account and Region. Return None if it doesn't exist.
-
-    Raises:
-        ReadRefused: SQS rejected the request.
-        Unavailable: SQS throttled the request, failed, or didn't respond.
-    """
+    """Look up a queue by name, or return None if it doesn't exist. Raises `ReadRefused` or `Unavailable`."""
     try:
         url = sqs.get_queue_url(QueueName=name)["QueueUrl"]
     except (ClientError, BotoCoreError) as error:

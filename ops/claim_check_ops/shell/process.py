@@ -42,10 +42,7 @@ A worker needs at most five seconds, unless it's still importing its handler.
 
 @contextlib.contextmanager
 def health(path: Path | None) -> Iterator[Callable[[], None] | None]:
-    """Yield a function that touches the health file. If ``path`` is None, yield None instead.
-
-    The file doesn't exist until the function is first called, and is deleted when the block ends.
-    """
+    """Yield a function that touches the health file, or None without a path. Delete the file at the end."""
     if path is None:
         yield None
         return
@@ -136,14 +133,10 @@ def run_until_stopped(worker: Worker, forced_exit: ForcedExit | None = None) -> 
 def in_processes(
     count: int, make: Callable[[Callable[[], None]], Worker], alive: Callable[[], None] | None, *, grace: float = 0
 ) -> int:
-    """Run ``count`` worker processes until a signal arrives or one of them exits. Return the highest exit code.
+    """Run ``count`` forked workers until a signal arrives or one exits, and return the highest exit code.
 
-    Each child calls ``make`` with a heartbeat function to create its worker. ``alive`` is called only while all
-    children are sending heartbeats. The children stop when their pipe to the parent closes, so they also stop if the
-    parent is killed.
-
-    Raises:
-        InvalidSetting: The platform doesn't support ``fork``.
+    ``make`` creates a worker from its heartbeat function. ``alive`` is called only while all send heartbeats. The
+    children stop when their pipe to the parent closes, so they also stop if the parent is killed.
     """
     if not hasattr(os, "fork"):
         raise InvalidSetting(

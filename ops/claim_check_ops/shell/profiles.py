@@ -28,11 +28,7 @@ _KEYS: Final = (
 
 @contextmanager
 def chosen_account(profile: str | None, region: str | None, *, runs_handler: bool) -> Iterator[None]:
-    """Send this process's AWS requests to a profile's account, a Region, or both, inside a ``with`` block.
-
-    Raises:
-        InvalidSetting: The profile doesn't exist, or a handler's own clients couldn't follow it.
-    """
+    """Send this process's AWS requests to a profile's account, a Region, or both, inside a ``with`` block."""
     with ExitStack() as changes:
         changes.callback(_restore_environment, dict(os.environ))
         changes.callback(_swap_boto3_session, _swap_boto3_session(None))

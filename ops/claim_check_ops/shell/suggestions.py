@@ -97,14 +97,9 @@ def _values(given: object) -> Sequence[object]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunningCommand:
-    """The command that this process is running.
+    """The running command. ``profile`` and ``region`` reach the same account from another shell.
 
-    Attributes:
-        local: Whether it uses the emulator.
-        profile: The ``--profile`` that reaches the same account from another shell.
-        region: The ``--region`` to go with it.
-        options: The values of its own options, including defaults, under each of their flags.
-        cli: The top-level command group.
+    ``options`` has the values of its own options, including defaults, under each of their flags.
     """
 
     local: bool = False

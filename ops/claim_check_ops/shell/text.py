@@ -39,10 +39,7 @@ def iso(moment: float) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """Format a duration as, for example, ``45 s``, ``12 min``, ``9.5 h``, or ``3.2 d``.
-
-    The unit is the largest one in which the number is at least 2.
-    """
+    """Format a duration in the largest unit that gives at least 2, such as ``45 s``, ``12 min``, or ``9.5 h``."""
     for size, unit in _UNITS:
         if seconds >= 2 * size:
             return f"{_three_digits(seconds / size)} {unit}"

@@ -78,10 +78,7 @@ def with_code(text: str) -> Markup:
 
 
 def relative_time(moment: float | str) -> Markup:
-    """Render epoch seconds or an RFC 3339 time as a relative time, such as "5 minutes ago", with a tooltip.
-
-    In the browser, page.js keeps the text up to date.
-    """
+    """Render epoch seconds or an RFC 3339 time as, for example, "5 minutes ago". page.js keeps it up to date."""
     if isinstance(moment, str):
         moment = datetime.fromisoformat(moment).timestamp()
     exact = iso(moment)

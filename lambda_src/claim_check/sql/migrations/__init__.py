@@ -81,14 +81,7 @@ def migrate(database: Database, *, seconds: float = math.inf) -> int:
 
 
 def is_pending(database: Database) -> bool:
-    """Return whether any migration is pending.
-
-    If the database user isn't allowed to read the schema version, this checks only for missing indexes.
-
-    Raises:
-        Unavailable: The server didn't respond.
-        ReadRefused: The user has no access to the schema.
-    """
+    """Return whether a migration is pending or, if the user may not read the schema version, an index is missing."""
     versions = migrations(dsql=database.dsql)
     added = [name for texts in versions.values() for name in _added_indexes(texts)]
     if added and database.execute(indexes.MISSING, [added], refused=ReadRefused):
@@ -144,7 +137,6 @@ def _check_encoding(connection: Connection) -> None:
 
 
 def _version(connection: Connection) -> int:
-    """Return the schema version, or 0 if the tables don't exist yet."""
     try:
         with connection.transaction():
             ((version,),) = connection.execute(_VERSION)

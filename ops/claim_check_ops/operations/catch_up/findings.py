@@ -86,11 +86,7 @@ def catch_up(
 
 
 class Findings:
-    """Counts files by their state.
-
-    Attributes:
-        needs_attention: Whether the user's tables may still lack data after the missed files are enqueued.
-    """
+    """Counts files by their state. ``needs_attention`` says that data may be missing even after a repair."""
 
     def __init__(self, run: CatchUp) -> None:
         self._run = run
@@ -125,7 +121,6 @@ class Findings:
         return bool(self.counts["missed"] or self._expiring)
 
     def warn(self, warning: str) -> None:
-        """Give a warning once, and keep it for the JSON."""
         if warning not in self._warnings:
             self._warnings.append(warning)
             self._run.on_warning(warning)

@@ -141,7 +141,6 @@ class _Replacements:
         self._previous: Mapping[str, Any] | None = None
 
     def of_page(self, page: Mapping[str, Any]) -> dict[tuple[str, str], float]:
-        """Return the time at which each version on a page was replaced, by object key and version ID."""
         entries = [*page.get("DeleteMarkers", []), *page.get("Versions", [])]
         entries.sort(key=lambda entry: (entry["Key"], not entry["IsLatest"], -entry["LastModified"].timestamp()))
         times = {}
@@ -210,12 +209,7 @@ class CatchUp:
     _rows: dict[DropLocation, LocationRows] = field(default_factory=dict, init=False)
 
     def pages(self) -> Iterator[list[File]]:
-        """Yield the selected files, up to a thousand at a time.
-
-        Raises:
-            InvalidSetting: ``prefix`` matches none of the consumer's ``load_from`` prefixes, or ``loading_since`` is
-                invalid. For example, ``loading_since`` is in the future, or is further back than the inbox keeps rows.
-        """
+        """Yield the selected files by page. Raise `InvalidSetting` for a bad ``prefix`` or ``loading_since``."""
         self._check_loading_since(self._locations())
         yield from self._pages()
 
@@ -242,10 +236,7 @@ class CatchUp:
                 yield files
 
     def first_row_at(self, location: DropLocation) -> float | None:
-        """Return when the first inbox row was written for any file in ``location``, or None if there are no rows.
-
-        The ``prefix`` and ``after`` filters don't apply here.
-        """
+        """Return when a location's first inbox row was written, if any, regardless of ``prefix`` and ``after``."""
         return self._rows_of(location).first_seen_at
 
     def _rows_of(self, location: DropLocation) -> LocationRows:
@@ -274,12 +265,9 @@ class CatchUp:
         return file.replaced_at < first_row_at - _NOTIFICATION_SECONDS or file.replaced_at < self.queue_created_at()
 
     def may_have_been_loaded(self, file: File) -> bool:
-        """Return whether a missed file was uploaded before the inbox recorded any file from the same watched prefix.
+        """Return whether a missed file predates its location's first row, unless ``--loading-since`` was passed.
 
-        The inbox may have lost its record of such a file, for example because the table was replaced or the consumer
-        was renamed. Enqueuing the file could then load it twice.
-
-        The result is always False if the operator passed ``--loading-since``.
+        A replaced table or a renamed consumer may have lost its record, and it could then be loaded twice.
         """
         if file.state != "missed" or file.known.row is not None or self.loading_since is not None:
             return False
@@ -300,11 +288,7 @@ class CatchUp:
                     adopt(inbox, self.settings.consumer, file.known, event=file.notified, replacing=replacing)
 
     def enqueue(self, files: Sequence[File]) -> None:
-        """Send an event for each file to the consumer's queue.
-
-        Raises:
-            Unavailable: The queue rejected an event.
-        """
+        """Send an event for each file to the consumer's queue."""
         messages = [
             OutgoingMessage(
                 body=encode(file.notified),
@@ -463,14 +447,9 @@ class CatchUp:
         return earliest_load >= self.remembered_since()
 
     def _is_worth_reporting(self, file: File) -> bool:
-        """Return whether a noncurrent version should be reported as data that was never fully loaded.
+        """Return whether a noncurrent version was skipped partway through, or overwritten before it was received.
 
-        A version is reported if its load was skipped partway through, or if it was overwritten before the consumer
-        received it. An overwritten version isn't reported in these cases:
-
-        - It's older than the inbox's retention, so it may have been loaded and its inbox row may have expired.
-        - It was uploaded before ``loading_since``.
-        - It's empty, so it's taken to be a placeholder.
+        The latter isn't reported if its row may have expired, it predates ``loading_since``, or it's empty.
         """
         if file.state != "overwritten":
             return file.state == "skipped"

@@ -55,11 +55,7 @@ def stop_all(dlq: DeadLetterQueue) -> list[Running]:
 
 
 class Announcement:
-    """The tag of one redrive, which `beat` first writes. If SQS rejects a request, the redrive only warns.
-
-    Attributes:
-        stopped_by: The operator who asked the redrive to stop. Another thread may set this.
-    """
+    """The tag of one redrive. If SQS rejects a request, it only warns. Another thread may set ``stopped_by``."""
 
     def __init__(self, dlq: DeadLetterQueue, run: str) -> None:
         self._dlq = dlq

@@ -44,12 +44,7 @@ _NO_WRITE_ACCESS: Final = ("AccessDenied", "AccessDeniedException", "Insufficien
 
 
 class Deleted(NamedTuple):
-    """What `delete` has done, or would do.
-
-    Attributes:
-        only_in_inbox: How many of the messages were found only as copies in the inbox.
-        warnings: What the deletion means for partial loads and reruns.
-    """
+    """What `delete` has done, or would do."""
 
     deletion: Deletion
     sample: Sample

@@ -77,12 +77,7 @@ def check_new(folder: Path) -> None:
 
 
 def find_message(dlq: DeadLetterQueue, identity: str) -> tuple[Sample, DeadLetteredMessage]:
-    """Find the message with an ID in the dead-letter queue, or else in the inbox. Of several copies, take the latest.
-
-    Raises:
-        NoSuchMessage: There is no such message.
-        InvalidSetting: Different messages have this ID.
-    """
+    """Find a message's latest copy in the DLQ, or else in the inbox. Raise if the ID is unknown or ambiguous."""
     sample = Sample()
     if not dlq.is_missing:
         sample = dlq.sample(

@@ -32,14 +32,12 @@ class DeadLetteredNotification(DeadLetteredMessage):
 
     @property
     def reason(self) -> str:
-        """The recorded error code, or else the one that `S3Ingest` would raise on reading the notification."""
         if self.dead_lettered is not None:
             return self.dead_lettered.error_code
         return UNTRACED if self.refusal is None else self.refusal.code
 
     @property
     def known_type(self) -> str | None:
-        """The kind of the notification's first event, such as ``ObjectCreated:Put``."""
         return self.events[0].kind if self.events else None
 
     @property

@@ -319,7 +319,6 @@ def _load_document(message: DeadLetteredMessage, command: Callable[..., str], *,
 
 
 def _about_uploads(planned: Sequence[Planned]) -> list[str]:
-    """Explain the decisions that depend on another upload to the same key, with a sentence for each kind."""
     by_code: dict[str, list[Planned]] = defaultdict(list)
     for step in planned:
         if step.is_about_uploads:

@@ -81,10 +81,7 @@ def unread_places(dlq: DeadLetterQueue, read: Sequence[Place]) -> list[Place]:
 
 
 def overtaking(places: Sequence[Place], sent: Container[str], failed: Container[str] = ()) -> list[str]:
-    """Return the IDs of the sent messages that overtake an earlier event of their group.
-
-    ``places`` must be in queue order, which is the order in which they're sent.
-    """
+    """Return the IDs of the sent messages that overtake an earlier event. ``places`` must be in queue order."""
     positions = {place.id: position for position, place in enumerate(places)}
     latest_position = defaultdict[str | None, int](int)
     groups_with_gap = set[str | None]()
@@ -120,10 +117,7 @@ def _in_original_order(places: Sequence[Place]) -> list[Place]:
 def out_of_order(
     messages: Iterable[DeadLetteredMessage], planned: Sequence[Planned], *, retry_for: float | None = None
 ) -> list[str]:
-    """Return the IDs of the messages that a plan would send out of order.
-
-    ``messages`` must be every message that was read, whether selected or not, in queue order.
-    """
+    """Return the IDs that a plan would send out of order. ``messages`` are all that were read, in queue order."""
     to_send = [step for step in with_waiting_groups(planned, fifo=True) if step.action == "send"]
     sent = {step.message.id for step in to_send if step.destination is not None and step.destination.fifo}
     return overtaking([Place.of(message, retry_for=retry_for) for message in messages], sent) if sent else []

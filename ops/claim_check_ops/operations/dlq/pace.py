@@ -16,14 +16,11 @@ BURST_SECONDS: Final = 0.2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limit:
-    """A rate limit in messages per second and, optionally, in payload bytes per second."""
-
     rate: float
     bytes_per_second: float | None = None
 
     @property
     def per_call(self) -> int:
-        """The number of messages to send in one SQS call: ten at most, and fewer at low rates."""
         return max(1, math.floor(min(SQS_MAX_BATCH_ENTRIES, self.rate * BURST_SECONDS)))
 
     def seconds(self, *, messages: int, payload_bytes: int) -> float:
@@ -42,7 +39,6 @@ class Pace:
         return max(0.0, self._next_at - now)
 
     def take(self, *, messages: int, payload_bytes: int, now: float) -> None:
-        """Record a call that starts now, which delays the next one."""
         self._next_at = now + self._limit.seconds(messages=messages, payload_bytes=payload_bytes)
 
 

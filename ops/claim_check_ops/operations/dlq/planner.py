@@ -135,7 +135,6 @@ class RedrivePlanner:
         self._source_queues: dict[str, Queue | None] = {}
 
     def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
-        """Choose an action for each message, based on the current state of its payload and inbox row."""
         messages = list(map(self._with_row_at_destination, messages))
         checks = self._dlq.inspector.check_payloads(messages)
         steps = [
@@ -281,7 +280,6 @@ class RedrivePlanner:
         return "ShortLived", text
 
     def _queued_seconds(self, destination: Queue) -> int:
-        """Return how long a redriven copy can stay in its queue and then in the dead-letter queue, if there is one."""
         queues = {queue.arn: queue for queue in (destination, self.queue)}
         return sum(queue.retention_seconds for queue in queues.values())
 
@@ -304,7 +302,6 @@ class RedrivePlanner:
         return min((end for end in ends if end is not None), default=math.inf)
 
     def _destination(self, message: DeadLetteredMessage) -> Queue | None:
-        """Return the ``--to`` queue or else the source queue, or None if no queue can take the message."""
         queue = self._named or self._source_queue(message)
         if queue is not None and queue.fifo and message.delivery.group_id is None:
             return None

@@ -92,7 +92,6 @@ class Source(Protocol):
 
 
 def is_at_limit(source: Source) -> bool:
-    """Return whether a source ran dry only because SQS allows no more messages in flight."""
     return isinstance(source, DeadLetterReader) and source.at_limit
 
 
@@ -114,8 +113,6 @@ class _WatchedArchive(S3DeadLetterArchive):
 
 
 class ArchiveSource:
-    """A `Source` that reads a dead-letter queue's archive, starting with the oldest messages."""
-
     name = "archive"
 
     def __init__(self, archive: DeadLetterArchive, queue: str) -> None:
@@ -134,7 +131,7 @@ class ArchiveSource:
         return replace(message, archived_at=self._taken[message.id].archived_at or None)
 
     def keep(self) -> None:
-        """Do nothing, because archived messages have no SQS visibility timeout to extend."""
+        """Do nothing, because archived messages have no visibility timeout to extend."""
 
     def remove(self, taken: Sequence[Delivery]) -> set[str]:
         messages = [self._taken[delivery.sqs_message_id] for delivery in taken]
@@ -179,7 +176,6 @@ class Sample:
 
     @property
     def is_partial(self) -> bool:
-        """Whether the caller's limit or SQS's ended the read before the last message."""
         return self.at_limit or (self.unseen > 0 and not self.complete)
 
 
@@ -416,7 +412,7 @@ def _windows(source: Source, most: int) -> Generator[Sequence[Delivery], None, N
 
 
 def one_ahead(windows: Generator[_Window, None, None]) -> Generator[_Window, None, None]:
-    """Yield each batch in ``windows``, reading the next batch in a thread while the caller works on the current one."""
+    """Yield each batch, while a thread reads the next."""
     with ThreadPoolExecutor(1, thread_name_prefix="ahead") as pool:
         coming = pool.submit(next, windows, None)
         while (window := coming.result()) is not None:

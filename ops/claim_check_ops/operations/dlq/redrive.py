@@ -61,12 +61,7 @@ class Preview:
 
 
 class Confirmed(NamedTuple):
-    """The SQS message IDs of a preview that an operator has confirmed.
-
-    Attributes:
-        to_leave: For each message that stays, the code of the reason why.
-        unseen: About how many more messages might have been selected, if the preview could have received them.
-    """
+    """A confirmed preview's SQS message IDs, why each in ``to_leave`` stays, and how many were ``unseen``."""
 
     to_send: frozenset[str]
     to_delete: frozenset[str]
@@ -109,12 +104,7 @@ class ConfirmedPlanner(RedrivePlanner):
 
 
 class Plan:
-    """A redrive that can be previewed or run. The selection's ages count from its creation.
-
-    Attributes:
-        announcement: The tag through which operators see and stop the run.
-        warnings: What the observer was told about messages before they were sent.
-    """
+    """A redrive that can be previewed or run. The selection's ages count from its creation."""
 
     def __init__(self, dlq: DeadLetterQueue, options: RedriveOptions, planner: RedrivePlanner) -> None:
         if dlq.ingest is not None:  # outcomes are read from an inbox
@@ -129,11 +119,7 @@ class Plan:
         self._seen_ids: set[str] = set()
 
     def preview(self) -> Preview:
-        """Decide what to do with each selected message, and change nothing.
-
-        Raises:
-            InvalidSetting: An ID is ambiguous or, with ``must_match``, there are messages but none is selected.
-        """
+        """Decide what to do with each message. Raise `InvalidSetting` for an ambiguous ID, or for ``must_match``."""
         selection = self.options.selection
         sample, steps = self._read_enough()
         selected = [message for message in sample.messages if selection.matches(message, now=self._began_at)]
@@ -226,7 +212,6 @@ class Plan:
 
 
 def plan(dlq: DeadLetterQueue, options: RedriveOptions, *, to: str | None = None) -> Plan:
-    """Plan to send each selected message to the queue that it came from, or to the queue named ``to``."""
     return Plan(dlq, options, RedrivePlanner(dlq, to=to, named_ids=options.selection.ids))
 
 

@@ -109,7 +109,6 @@ class Unfinished(ClaimCheckError):
 
 
 def may_need_another_file(message: DeadLetteredMessage) -> bool:
-    """Return whether a corrected payload file might fix a dead-lettered message, so ``dlq replace`` may help."""
     row = message.row
     if row is None or row.is_completed or message.origin != "own" or message.refusal is not None:
         return False
@@ -140,7 +139,6 @@ class Result:
 
     @property
     def succeeded(self) -> bool:
-        """Whether the consumer accepted the new payload, and the event's dead-lettered messages were all deleted."""
         return self.outcome in {"completed", "loading"} and not self.not_deleted
 
     @property
@@ -198,11 +196,7 @@ class Replacement:
     def of(
         cls, dlq: DeadLetterQueue, named: Sequence[DeadLetteredMessage], file: Path, *, content_type: str | None = None
     ) -> Iterator[Self]:
-        """Check that ``file`` can replace the payload of the ``named`` messages' event, and keep it open for the block.
-
-        Raises:
-            InvalidSetting: The payload cannot be replaced.
-        """
+        """Raise `InvalidSetting` unless ``file`` can replace the event's payload. Keep it open for the block."""
         messages = _messages_of_one_event(named)
         old = _checked_event(dlq, messages[0])
         _check_file(dlq, file, old)
@@ -266,11 +260,7 @@ class Replacement:
             yield OVERTAKES_DEAD_LETTERS
 
     def run(self, *, settle_seconds: float, on_step: Callable[[str], object] = lambda _: None) -> Result:
-        """Replace the file, and wait up to ``settle_seconds`` for the outcome.
-
-        Raises:
-            ClaimCheckError: A step failed, or the event has changed since it was checked.
-        """
+        """Replace the file, and wait up to ``settle_seconds`` for the outcome."""
         row = self.row
         sqs_message_id = row.sqs_message_id
         if not self.is_received:
@@ -426,7 +416,6 @@ def _step(problem: str, *, needs: str) -> Iterator[None]:
 
 
 def content_type_for(name: str, old_type: str) -> str:
-    """Return the event's old media type, unless the new file's name shows that the format has changed."""
     implied = media_type_of(name)
     old_format = old_type.partition(";")[0].strip().lower()
     if implied in {old_format, UNKNOWN_TYPE, "text/plain"} or not has_extension(old_format):

@@ -109,8 +109,6 @@ class Moved:
 
 @dataclass(frozen=True, slots=True)
 class Stayed:
-    """A selected message that stays in the dead-letter queue."""
-
     message: DeadLetteredMessage
     code: str
     text: str
@@ -159,14 +157,12 @@ class Report:
 
     @property
     def succeeded(self) -> bool:
-        """Whether all messages were read, all selected ones were handled, and none is known to have failed again."""
         harmless = {"AlreadyCompleted", ARRIVED_MEANWHILE}
         undone = self.leaves_work_undone or self.unhandled or any(stayed.code not in harmless for stayed in self.stayed)
         return not (self.stopped or undone or self.not_deleted or self.came_back or self.unseen or self.failed)
 
     @property
     def unhandled(self) -> frozenset[str]:
-        """The expected messages that weren't found or, if the redrive stopped, weren't reached."""
         sent = (copy.sqs_message_id for copy in self.moved)
         left = (stayed.message.id for stayed in self.stayed)
         return self.expected_ids.difference(sent, left, self.completed, self.not_deleted)
@@ -184,7 +180,6 @@ class Report:
         return [copy for copy in self.moved if copy.outcome == "failed"]
 
     def out_of_order(self) -> list[str]:
-        """Return the IDs of the redriven messages that may overtake an earlier event of their FIFO group."""
         sent = {copy.sqs_message_id for copy in self.moved if is_fifo(copy.queue)}
         return overtaking(self.places, sent, {copy.sqs_message_id for copy in self.failed})
 
@@ -267,12 +262,10 @@ class Accounts:
         self._report.unseen += max(int(is_in_doubt), min(missed, unexplained))
 
     def end_run(self) -> None:
-        """Report the dead letters that weren't read, but that the sent messages may have overtaken."""
         if self._report.moved and self._report.places and self._dlq.ingest is None:
             self._report.places += unread_places(self._dlq, self._report.places)
 
     def select(self, messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
-        """Return the received messages that the redrive has to act on, and report the others."""
         self._not_received -= len(messages)
         return list(filter(self._is_selected, messages))
 
@@ -299,7 +292,6 @@ class Accounts:
         self._report.not_deleted = others.union(refused, self._not_deleted_earlier)
 
     def _left(self) -> int:
-        """Return the number of messages that were read but remain in their source."""
         report = self._report
         skipped = report.not_selected.total() + report.other_queues.total() + self._left_in_both
         return len(report.stayed) + len(report.not_deleted) + skipped

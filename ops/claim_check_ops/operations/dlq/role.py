@@ -15,10 +15,7 @@ _KEYS_OF_OTHER_ACTIONS: Final = ("dynamodb:", "kms:", "s3:prefix")
 
 
 class ConsumerRole:
-    """Checks whether a consumer's IAM role may read a payload, by calling the IAM policy simulator.
-
-    The check covers the role's own policies, but not bucket policies or KMS key policies.
-    """
+    """Asks IAM's simulator whether a role may read a payload. It doesn't cover bucket policies or key policies."""
 
     def __init__(self, arn: str | None = None) -> None:
         """Store the ARN of the consumer's role. Without an ARN, `may_read` always returns None, meaning unknown."""
@@ -28,10 +25,7 @@ class ConsumerRole:
         self.warning = ""  # about a denial for which `may_read` returns None
 
     def may_read(self, claim: Claim | UnverifiedClaim) -> bool | None:
-        """Return whether the role may read a payload, or None if that is unknown.
-
-        The result is cached for each tenant and event type.
-        """
+        """Return whether the role may read a payload, or None if unknown. It's cached by tenant and event type."""
         if self._arn is None or self._unknown:
             return None
         action = "s3:GetObjectVersion" if claim.version_id else "s3:GetObject"

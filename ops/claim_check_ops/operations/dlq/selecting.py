@@ -35,12 +35,7 @@ class PartlyRead(ClaimCheckError):
 
 
 def selected_messages(sample: Sample, selection: Selection, now: float) -> list[DeadLetteredMessage]:
-    """Return the messages of a sample that match a selection at the time ``now``.
-
-    Raises:
-        InvalidSetting: There are messages but none of them matches, or an ID matches events of several tenants.
-        PartlyRead: None of the messages up to SQS's in-flight limit matches.
-    """
+    """Return the messages that match at ``now``. Raise if there are only others, or if an ID is ambiguous."""
     selected = [message for message in sample.messages if selection.matches(message, now=now)]
     if sample.messages and not selected:
         kinds = Counter(message.kind for message in sample.messages)
@@ -148,11 +143,7 @@ def require_certain_tenant(
 def check_other_tenants(
     dlq: DeadLetterQueue, ids: Sequence[str], selected: Sequence[DeadLetteredMessage], *, unseen: int = 0
 ) -> None:
-    """Warn if another tenant has an unfinished or deleted event with one of these IDs.
-
-    Raises:
-        InvalidSetting: That event is dead-lettered, and its message may be among the ``unseen`` ones.
-    """
+    """Warn if another tenant has an unfinished or deleted event with an ID. Raise if it may be ``unseen``."""
     in_doubt = {
         identity: tenants
         for identity in ids

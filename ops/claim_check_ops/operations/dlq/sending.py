@@ -84,8 +84,6 @@ class RedriveOptions:
 
 
 class Redrive:
-    """One run of a redrive, which sends the planned messages and tracks their outcomes."""
-
     def __init__(
         self,
         dlq: DeadLetterQueue,
@@ -398,7 +396,6 @@ class Redrive:
     # --- Checking copies --------------------------------------------------------------------------------------------
 
     def _check_copies(self, *, now: bool = False) -> None:
-        """Read the copies' outcomes, ``now`` or every `_CHECK_SECONDS`, and stop if too many have failed."""
         if not now and self._runtime.monotonic() - self._checked_at < _CHECK_SECONDS:
             return
         self._report.update(self._dlq.inbox, self._runtime.monotonic)

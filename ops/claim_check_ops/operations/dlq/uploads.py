@@ -25,11 +25,7 @@ LOAD_GIVEN_UP: Final = "LoadGivenUp"
 
 
 class Verdict(NamedTuple):
-    """What to do with a file's message. If the action is ``send``, the redrive's other checks still apply.
-
-    Attributes:
-        if_named: If it's set, ``--id`` sends the message, with this warning.
-    """
+    """What to do with a file's message, subject to the other checks. With ``if_named``, ``--id`` sends it and warns."""
 
     action: Literal["send", "stay", "done"]
     code: str
@@ -44,7 +40,6 @@ _STATE_IT: Final = 'pass once_per="upload" to load_from'
 
 
 def dropped_original(delivery: Delivery, old: Envelope, settings: ConsumerSettings) -> PinnedClaim | None:
-    """Return the claim for the ``load_from`` file that an event came from, even if it has been replaced since."""
     if isinstance(old.payload, PinnedClaim):
         return old.payload
     try:
@@ -87,7 +82,6 @@ def current_upload(dlq: DeadLetterQueue, dropped: PinnedClaim) -> KnownFile | No
 
 
 def described(newer: KnownFile) -> str:
-    """Describe a newer upload and its state, as a phrase to follow "a" in a sentence."""
     state = "exists"
     if newer.row is not None and newer.row.position.loops:
         state = "is partly loaded"

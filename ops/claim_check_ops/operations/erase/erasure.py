@@ -61,7 +61,6 @@ Kind = Literal["inbox", "outbox"]
 
 
 def prepare(report: ErasureReport, ids: Sequence[str], stack: str | None) -> Erasure:
-    """Find the functions and workers whose data is to be erased, and report what the search couldn't cover."""
     if not is_name(report.tenant_id):
         raise InvalidSetting(f"--tenant {report.tenant_id!r}: must be 1 to 128 letters, digits and . _ -")
     catalog = discover()
@@ -110,8 +109,6 @@ def _other_stacks(inventory: Inventory, own: list[DeployedFunction]) -> list[Dep
 
 
 class Erasure:
-    """Deletes a tenant's data, or the events with the given IDs, from the stores of some functions and workers."""
-
     def __init__(
         self,
         report: ErasureReport,
@@ -120,13 +117,7 @@ class Erasure:
         *,
         other_functions: Sequence[DeployedFunction] | None,
     ) -> None:
-        """Find the consumers and outboxes of the given functions.
-
-        ``other_functions`` are the known functions that the operator left out, or None if all are selected.
-
-        Raises:
-            NoDeployment: None of the functions is a consumer, or is `unreadable` and so might be one.
-        """
+        """``other_functions`` are the known functions that the operator left out, or None if all are selected."""
         self._report = report
         self._functions = functions
         self._selection = Selection(tenants=[report.tenant_id], ids=ids)
@@ -146,10 +137,7 @@ class Erasure:
         report.not_reached += _archives_across_stacks(functions, other_functions or ())
 
     def stores(self, on_scan: Callable[[str], None] = lambda _: None) -> Iterator[Store]:
-        """Yield the stores that the functions use, in the order in which their data must be deleted.
-
-        ``on_scan`` receives the cost of any table scans, before they begin.
-        """
+        """Yield the stores in the order in which to erase them. ``on_scan`` first receives the cost of any scans."""
         yield from self._webhooks()
         self._report.event_hashes = sorted(self._selection.event_ids.hashes)
         if not self.consumers:  # a producer's or an outbox's data is erased only together with a consumer's
@@ -196,10 +184,7 @@ class Erasure:
             self._found_hashes.add(key.rpartition("#")[2])
 
     def _select_object(self, key: str) -> bool:
-        """Return whether the S3 object with this key is to be erased.
-
-        If so, remember the hash of its event ID, so that the ID isn't later reported as matching nothing.
-        """
+        """Return whether an object is to be erased. If so, remember that its event ID has matched something."""
         if not self._selection.has_object(key):
             return False
         if self._ids and (parts := parse_object_key(key)):
@@ -207,11 +192,7 @@ class Erasure:
         return True
 
     def _webhooks(self) -> Iterator[Store]:
-        """Yield the stores that hold the tenant's webhook endpoints.
-
-        If the operator named events with ``--id``, the endpoints are kept and nothing is yielded. Instead, the webhook
-        deliveries of those events are added to the IDs to erase.
-        """
+        """Yield the stores of the tenant's endpoints. With ``--id``, select those events' deliveries instead."""
         tenant = self._report.tenant_id
         for table in {webhooks.table for webhooks in settings_of(WebhookSettings, self._functions)}:
             endpoints = DynamoDbEndpoints(shared().dynamodb, table)
@@ -305,7 +286,6 @@ class Erasure:
             yield row
 
     def _known_rows(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:
-        """Yield the rows whose state this version of the CLI recognizes, and report the other rows as not deleted."""
         for row in rows:
             if error := row.version_error:
                 self._report.not_deleted.append(f"{row.key}: {error}")
@@ -326,12 +306,7 @@ class Erasure:
         return by_tenant(self._report.tenant_id)
 
     def _own_rows(self, rows: Iterable[_Row], selection: Selection, kind: Kind, table: str) -> Iterator[_Row]:
-        """Yield the rows that belong to the consumers and outboxes selected for this erasure.
-
-        The table can also hold rows of consumers and outboxes that weren't selected. Those rows are counted in the
-        report. Their payload buckets are recorded too, so that the erasure doesn't delete payloads that those rows
-        still need.
-        """
+        """Yield the selected owners' rows. Report the others, and note their buckets, so that their payloads stay."""
         left = Counter[Owner]()
         for row in rows:
             owner = Owner(kind, table, _owner_of(row))
@@ -423,7 +398,6 @@ class Erasure:
 
 
 def _archives_across_stacks(selected: Sequence[DeployedFunction], others: Sequence[DeployedFunction]) -> list[str]:
-    """Return a report line for each archive that is left because only its consumer or only its monitor is selected."""
     erased = _archives(consumers=selected, monitors=selected)
     split = _archives(consumers=selected, monitors=others) | _archives(consumers=others, monitors=selected)
     return [
@@ -463,13 +437,9 @@ def _owner_of(row: InboxRow | OutboxRow) -> str:
 def rejected_rows(
     inbox: InboxReader, settings: ConsumerSettings, selection: Selection, report: ErasureReport
 ) -> Iterator[InboxRow]:
-    """Yield the inbox rows that match ``selection`` and hold a message that the consumer rejected.
+    """Yield the selected rows of rejected messages, and report those that can't be matched.
 
-    These rows are keyed by SQS message ID, so a lookup by tenant or event ID would miss them. This function therefore
-    reads the whole table.
-
-    A row can't be matched if its tenant is unknown, or if ``selection`` has IDs and the row's event ID is unknown. If
-    such a row holds a message, it is listed in ``report.not_reached``, so that the operator can check it.
+    These rows are keyed by SQS message ID, so the whole table has to be read.
     """
     blocking = inbox.open_rows(settings.consumer, state="FAILED")
     skipped = inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)
@@ -514,11 +484,7 @@ def owners_of(functions: Iterable[DeployedFunction]) -> defaultdict[Owner, set[s
 
 
 def needed_payloads(others: Mapping[Owner, Collection[str]], bucket: str, keys: Iterable[str]) -> dict[str, str]:
-    """Return the payload keys that must not be erased, because another consumer or outbox destination needs them.
-
-    ``others`` maps each consumer or destination outside the erasure to the buckets that it uses. The result maps each
-    needed key to the name of a consumer or destination that needs it.
-    """
+    """Map each payload key that must stay to a consumer or destination among ``others`` that still needs it."""
     parsed = {key: parts for key in keys if (parts := parse_object_key(key))}
     needed: dict[str, str] = {}
     for owner in sorted(owner for owner, buckets in others.items() if bucket in buckets):
@@ -532,10 +498,7 @@ def needed_payloads(others: Mapping[Owner, Collection[str]], bucket: str, keys: 
 
 
 def _needs_payload(row: InboxRow | OutboxRow | None) -> bool:
-    """Return whether a row's event still needs its payload.
-
-    Even a completed event needs its payload, for reruns and for derived data.
-    """
+    """Return whether a row's event still needs its payload. Even a completed one does, for reruns and derived data."""
     if isinstance(row, InboxRow):
         return row.status is not Status.ERASED
     return row is not None and row.state != "DISCARDED"

@@ -28,20 +28,10 @@ def erase_messages(
     left_to_others: list[str],
     on_found: Callable[[str], None] = lambda _: None,
 ) -> Iterator[int]:
-    """Delete the dead-lettered messages that match ``selection``.
+    """Delete the selected dead letters. Report one that can't be decoded, if it's unclear whether it matches.
 
-    A message that can't be decoded may still hold data that is being erased. If it's unclear whether such a message
-    matches, it's reported instead of deleted.
-
-    Args:
-        dlqs: One `DeadLetterQueue` object for each consumer that shares the dead-letter queue. They all read the same
-            SQS queue, but each decodes messages with its own consumer's settings.
-        selection: The tenant and events to erase.
-        report: The report to which undeleted messages are added.
-        left_to_others: A list to append report lines to. The dead-letter queue can also hold matching messages from the
-            source queue of a consumer that isn't in ``dlqs``. Those messages aren't deleted, and a line is added for
-            each such source queue.
-        on_found: Called with the inbox key of each matching message that has one.
+    ``dlqs`` has the same queue once for each of its consumers, whose settings decode it. Other consumers' messages
+    stay, and are named in ``left_to_others``. ``on_found`` receives the inbox key of each match that has one.
     """
     dlq = dlqs[0]
     of_others = defaultdict[str, list[str]](list)
@@ -141,10 +131,7 @@ def _read(dlqs: Sequence[DeadLetterQueue], window: Sequence[Delivery], source: s
 def _note_payloads(
     messages: Sequence[DeadLetteredMessage], dlqs: Sequence[DeadLetterQueue], report: ErasureReport
 ) -> None:
-    """Add the S3 location of each message's payload to the report.
-
-    A message with an untrusted claim is skipped, because the claim could point to another tenant's data.
-    """
+    """Add each payload's location to the report, except an untrusted one, which could be another tenant's."""
     consumers = [dlq.settings for dlq in dlqs]
     for message in messages:
         if not isinstance(message.refusal, UntrustedReference):
@@ -152,14 +139,7 @@ def _note_payloads(
 
 
 def _may_have_tenant(message: DeadLetteredMessage, selection: Selection, foreign: ForeignMessages | None) -> bool:
-    """Return whether an unparsed message could belong to the tenant being erased, without naming that tenant.
-
-    This is possible because a tenant doesn't have to come from the message body:
-
-    - A custom decoder can choose the tenant.
-    - An uploaded file gets the tenant of its ``load_from`` prefix.
-    - A message in a third-party format can get the default tenant, ``foreign.tenant_id``.
-    """
+    """Return whether a decoder, a ``load_from`` prefix, or a default could give an unparsed message this tenant."""
     if message.envelope is not None or message.origin == "other":
         return False
     if isinstance(message.delivery, UnreadableDelivery) or _is_named(message, selection):  # already handled
@@ -180,10 +160,7 @@ def _is_named(message: DeadLetteredMessage, selection: Selection) -> bool:
 
 
 def _may_be_selected(message: DeadLetteredMessage, selection: Selection) -> bool:
-    """Return whether an unparsed message mentions a selected ID or tenant, and so may need to be erased.
-
-    A message that is known to belong to another tenant or another queue is excluded.
-    """
+    """Return whether an unparsed message mentions a selected ID or tenant, and isn't known to be another's."""
     if message.envelope is not None or message.origin == "other" or _is_named(message, selection):
         return False
     if message.known_tenant not in {None, *selection.tenants}:

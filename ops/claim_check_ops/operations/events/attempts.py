@@ -17,13 +17,10 @@ _RELEASES: Final = frozenset({ErrorCode.HANDLER_CRASHED, WorkerStopped.code})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Baseline:
-    """An event's used attempts and committed items at the time of the send."""
-
     attempts: int = 0
     items: int = 0
 
     def is_new_failure(self, code: str | None, *, attempts: int, items: int) -> bool:
-        """Whether an event that awaits a retry, with this code and these counts, has failed since the send."""
         if code == WAITING:
             return attempts > self.attempts
         has_advanced = items != self.items  # a load's progress resets the attempts, so they can't rule a failure out
@@ -32,13 +29,9 @@ class Baseline:
 
 @dataclass(slots=True, kw_only=True)
 class CrashWatch:
-    """Notices that a message has crashed its process again. A crash writes nothing, so only its lease shows it.
+    """Notices that a message that ``had_crashed`` has crashed again. A crash writes nothing, except its lease.
 
     Leases are timed from when they're first seen, because the operator's clock may differ from the consumer's.
-
-    Attributes:
-        had_crashed: Whether the message has crashed before. Other messages aren't watched.
-        lease_seconds: The length of the first lease that was seen, or 0.
     """
 
     had_crashed: bool = False

@@ -205,7 +205,6 @@ class DeadLetteredMessage:
 
     @property
     def reason(self) -> str:
-        """The error code for which the message was dead-lettered, taken from the message or else from the inbox."""
         if self.dead_lettered is not None:
             return self.dead_lettered.error_code
         if self.was_waiting:
@@ -292,7 +291,6 @@ class DeadLetteredMessage:
 
     @property
     def shown_version(self) -> int | None:
-        """The version of the payload's schema for display, which is None if it's 1 or unknown."""
         return self.envelope.event_version if self.envelope and self.envelope.event_version != 1 else None
 
     @property
@@ -314,10 +312,7 @@ class DeadLetteredMessage:
 
     @property
     def dead_lettered_at(self) -> float:
-        """When the message entered the dead-letter queue, in epoch seconds.
-
-        If SQS moved the message there, this can be the time when it was originally sent.
-        """
+        """When the message entered the dead-letter queue. If SQS moved it, this can be when it was originally sent."""
         return self.delivery.sent_at
 
     @property
@@ -350,8 +345,6 @@ class DeadLetteredMessage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PayloadCheck:
-    """The result of a HEAD request for a payload."""
-
     state: PayloadState
     last_modified: float | None = None
     expires_at: float | None = None

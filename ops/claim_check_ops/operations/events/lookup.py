@@ -28,11 +28,7 @@ def tenant_of(row: InboxRow) -> str:
 
 
 class EventIds:
-    """The IDs that an operator passed. Each can be an event ID, idempotency key, SQS message ID, or row key.
-
-    Attributes:
-        hashes: The hashes that represent these IDs in row keys and object keys.
-    """
+    """The IDs that an operator passed: event IDs, idempotency keys, SQS message IDs, or row keys."""
 
     def __init__(self, ids: Collection[str]) -> None:
         """A row key has the hash of the idempotency key, which is the ID, with a prefix for a direct upload."""
@@ -48,7 +44,6 @@ class EventIds:
         return named | self._ids_by_hash.get(row.event_key.rpartition("#")[2], set())
 
     def row_keys(self, consumers: Collection[str], tenants: Collection[str]) -> list[str]:
-        """Return the row key for each combination of consumer, tenant, and ID, taking the IDs as idempotency keys."""
         return [
             tables.inbox_key_of_hash(consumer=consumer, tenant_id=tenant, id_hash=hashed)
             for consumer, tenant, hashed in product(consumers, tenants, sorted(self.hashes))

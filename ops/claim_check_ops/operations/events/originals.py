@@ -26,10 +26,7 @@ def object_of_message(message: DeadLetteredMessage) -> tuple[str | None, str | N
 
 
 def address_of(settings: ConsumerSettings, bucket: str | None, key: str | None) -> str | None:
-    """Return an object's ``s3://bucket/key`` address, for display.
-
-    Return None if this library generated the key, because a generated key means nothing to the reader.
-    """
+    """Return an object's ``s3://`` address, or None for a generated key, which tells a reader nothing."""
     if key is None or parse_object_key(key) or (bucket == settings.bucket and key.startswith(PAYLOAD_PREFIX)):
         return None
     return f"s3://{bucket}/{key}"

@@ -71,7 +71,6 @@ def state_in_words(row: InboxRow, *, now: float) -> str:
 
 
 def row_facts(row: InboxRow, *, now: float) -> dict[str, object]:
-    """Return a row's fields by label, with the most important ones first."""
     values = row_document(row, now=now) | {"state": state_in_words(row, now=now)}
     values["eventVersion"] = _event_version(row)
     values["payloadBytes"] = None if row.payload_bytes is None else format_size(row.payload_bytes)

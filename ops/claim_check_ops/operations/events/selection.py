@@ -97,7 +97,6 @@ class Selection:
 
     @property
     def can_be_ambiguous(self) -> bool:
-        """Whether IDs were given without a tenant, so that they could match events of several tenants."""
         return bool(self.ids) and not self.tenants
 
     def refuse_ambiguous(self, events: Iterable[tuple[str, Collection[str]]]) -> None:

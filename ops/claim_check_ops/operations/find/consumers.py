@@ -42,10 +42,6 @@ if TYPE_CHECKING:
 DEAD_LETTERS: Final = 1000
 """The maximum number of messages to read from a DLQ, as in ``dlq list``. They're all invisible during the read."""
 
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.settings import ConsumerSettings
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 
 OBSOLETE: Final = "an obsolete copy is in the DLQ"
 _NOT_RECEIVED_YET: Final = "the new file has not been received yet"
@@ -242,8 +238,6 @@ def _version_key(row_key: str | None, fingerprint: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Describer:
-    """Describes the events of one consumer. ``selector`` is the option that selects it in a suggested command."""
-
     settings: ConsumerSettings
     selector: str
 

@@ -47,11 +47,7 @@ _ONLY_BY_NAME: Final = frozenset({"overwritten", "tooOld"})
 
 
 def read_files(consumer: ConsumerSearch, inbox: InboxReader, *, all_locations: Sequence[DropLocation]) -> None:
-    """List the files under a consumer's ``load_from`` prefixes, and add any without an inbox row to the search results.
-
-    ``all_locations`` holds the prefixes of every consumer, so that a file isn't reported as ignored when another
-    consumer loads it.
-    """
+    """Add the consumer's uploaded files that have no row. One in any of ``all_locations`` isn't reported as ignored."""
     reading = consumer.reading
     for location in consumer.settings.load_from:
         reading.tenants_seen.add(location.tenant_id)
@@ -117,11 +113,7 @@ def _catch_up(consumer: ConsumerSearch, location: DropLocation) -> str:
 
 
 def stray_files(reading: Reading, consumers: Sequence[ConsumerSearch], names: Collection[str]) -> list[FoundEvent]:
-    """Find files that match ``names``, but were uploaded outside every ``load_from`` prefix and so aren't loaded.
-
-    ``names`` holds the file names, keys, or S3 addresses that the operator passed to ``find --id``. A bucket is
-    searched only if it has a ``load_from`` location that matches the tenant and event type filters.
-    """
+    """Find the files that ``--id`` names outside every ``load_from`` prefix, in the buckets that match the filters."""
     locations = [location for consumer in consumers for location in consumer.settings.load_from]
     places = {
         location.bucket: consumer.name

@@ -33,7 +33,6 @@ class Meter:
     """Counts the rows read from one store, and aborts the enclosing `Reading.part` block if they exceed the limit."""
 
     def __init__(self, most: int, on_progress: Callable[[int], object]) -> None:
-        """Set the row limit, and a callback that periodically receives the number of rows read so far."""
         self._most = most
         self._on_progress = on_progress
         self._read = 0
@@ -54,12 +53,7 @@ class Meter:
 
 @dataclass(kw_only=True)
 class Reading:
-    """The state of a search in progress. Times are epoch seconds.
-
-    Attributes:
-        receive: A function that reads a dead-letter queue, with the signature of `DeadLetterQueue.sample`.
-        tenants_seen: The tenants of all rows and messages read so far, whether or not they matched.
-    """
+    """A search in progress. ``tenants_seen`` includes those that didn't match. Times are epoch seconds."""
 
     selection: Selection
     since: float | None
@@ -96,11 +90,7 @@ class Reading:
             self.gaps.append(Gap(kind="elsewhere" if optional else "failed", place=place, text=text))
 
     def in_range(self, place: str, events: Iterable[FoundEvent], *, command: str) -> list[FoundEvent]:
-        """Return the events that were active in the time range.
-
-        If any unfinished events are older than the range, add a warning that gives their number and suggests running
-        ``command`` to list them.
-        """
+        """Return the events that were active in the range. Warn of older unfinished ones, which ``command`` lists."""
         begun = [event for event in events if event.first_seen_at < (math.inf if self.before is None else self.before)]
         since = self.since or 0.0
         if older := sum(event.time < since and not event.finished for event in begun):

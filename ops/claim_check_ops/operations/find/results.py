@@ -96,7 +96,6 @@ class FoundEvent:
 
     @property
     def has_left_dlq(self) -> bool:
-        """Whether the event is dead-lettered, but its message is known to be gone from the DLQ."""
         return (self.note or "").startswith(LEFT_DLQ)
 
     @property
@@ -148,7 +147,6 @@ class SearchResult:
 
     @property
     def complete(self) -> bool:
-        """Whether every store was read in full. If not, there may be matching events that aren't listed."""
         return not any(gap.kind in {"failed", "cut"} for gap in self.gaps)
 
     @property

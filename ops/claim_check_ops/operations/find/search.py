@@ -175,10 +175,7 @@ def _with_domain_refs(events: Sequence[FoundEvent]) -> Iterable[FoundEvent]:
 
 
 def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> list[str]:
-    """Suggest corrections for a ``--tenant`` value that the search never encountered, because it may be misspelled.
-
-    Returns the known tenants whose names are closest to that value, best match first.
-    """
+    """Return the known tenants that are closest to a ``--tenant`` that was never seen, and so may be misspelled."""
     wanted = set(reading.selection.tenants)
     seen = set(reading.tenants_seen)
     if wanted <= seen or any(gap.kind == "failed" for gap in reading.gaps):
@@ -200,10 +197,7 @@ def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> lis
 
 
 def caveats_among(gaps: Sequence[Gap], events: Sequence[FoundEvent], selection: Selection) -> list[Gap]:
-    """Return the gaps that could explain why an event is missing, or why a file hasn't been received.
-
-    That's all of them if the search found no events, or if any requested ID has no match.
-    """
+    """Return the gaps that could explain a missing event or file: all, if nothing was found or an ID has no match."""
     matches = [[event for event in events if _has_id(event, identity)] for identity in selection.ids]
     if not events or not all(matches):
         return list(gaps)

@@ -71,10 +71,9 @@ class CompletedEvents:
     before: float | None
 
     def find(self, inbox: InboxReader) -> tuple[list[InboxRow], list[str], dict[str, str]]:
-        """Find the rows to rerun, including those whose rerun has begun, or raise if an ID is ambiguous.
+        """Return the rows to rerun in order of first receipt, the unknown IDs, and why other IDs are passed over.
 
-        Returns:
-            The rows in the order of their first receipt, the IDs that match no row, and why other IDs are passed over.
+        Rows whose rerun has begun are included. An ambiguous ID raises.
         """
         selection = self.selection
         by_key = selection.event_ids.rows_by_key(inbox, selection.consumers, selection.tenants)
@@ -130,8 +129,6 @@ class CompletedEvents:
 
 
 class InboxSource:
-    """A `Source` that reads the message copies in inbox rows."""
-
     name = "inbox"
 
     def __init__(self, rows: Sequence[InboxRow], settings: ConsumerSettings) -> None:
@@ -151,12 +148,7 @@ class InboxSource:
 
 @dataclass(frozen=True, kw_only=True)
 class KeptMessages(DeadLetterQueue):
-    """Presents the message copies in inbox rows as if they were a dead-letter queue.
-
-    Attributes:
-        is_former: Whether the rows come from the inbox that was in use before a restore.
-        replaced: See `claim_check_ops.operations.inbox.restore.former.MissingEvents`.
-    """
+    """Presents the copies in inbox rows as a dead-letter queue. For ``replaced``, see `former.MissingEvents`."""
 
     rows: Sequence[InboxRow] = ()
     is_former: bool = False
@@ -174,7 +166,6 @@ class KeptMessages(DeadLetterQueue):
         return self._rows_by_sqs_id[message.id]
 
     def warn_of(self, heading: str, events: Sequence[tuple[InboxRow, str]]) -> list[dict[str, str | None]]:
-        """Name each event to the operator with its reason, and return the same for the JSON."""
         if events:
             self.observer.warn(f"{counted(len(events), 'event')} {heading}")
         for row, reason in events:

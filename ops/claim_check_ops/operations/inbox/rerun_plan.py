@@ -47,12 +47,7 @@ _GET_A_COPY: Final = (
 
 
 class RerunPlan(Plan):
-    """A redrive from inbox rows. It isn't announced, because it holds no message of a dead-letter queue.
-
-    Attributes:
-        notes: The events that are left out, for the JSON.
-        leaves_work_undone: Whether something is left for the operator even if every message succeeds.
-    """
+    """A redrive from inbox rows, which isn't announced, as it holds no dead letter. ``notes`` has what is left out."""
 
     def __init__(self, events: KeptMessages, limit: Limit, notes: Document, *, leaves_work_undone: bool) -> None:
         planner = RecoveryPlanner(events) if events.is_former else RerunPlanner(events)

@@ -193,10 +193,7 @@ def _minutes_without_worker(facts: QueueFacts) -> int:
 
 
 def skip_could_explain(facts: QueueFacts) -> bool:
-    """Return whether a recent ``inbox skip`` could explain why the queue looks stalled.
-
-    A skipped message stays in the queue until its next attempt.
-    """
+    """Return whether a skipped message, which stays until its next attempt, could explain a stalled queue."""
     return _may_await_skipped_message(facts) and any((*stalled(facts), *old_messages(facts)))
 
 
@@ -285,15 +282,10 @@ def lost_messages(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def _rows_without_messages(facts: QueueFacts, *, at: float, messages: float | None) -> list[InboxRow]:
-    """Return the idle, unfinished inbox rows if their SQS messages seem to be lost, or else an empty list.
+    """Return the idle rows if, at time ``at``, the queue and its DLQ had fewer than half as many messages.
 
-    ``messages`` is the number of messages in the queue at time ``at``. It is compared with the number of rows that were
-    idle at that time:
-
-    - Messages count as lost only if there are fewer than half as many messages as rows. SQS's counts are approximate,
-      so a smaller gap proves nothing.
-    - Messages in the dead-letter queue are counted too. When SQS moves a message there, its row stays unfinished.
-    - Stuck rows are left out. `stuck_messages` reports those.
+    SQS's counts are approximate, so a smaller gap proves nothing. The DLQ counts because a row stays unfinished when
+    SQS moves its message. Stuck rows are left to `stuck_messages`.
     """
     if messages is None or (facts.settings.dlq_url and facts.dead is None):
         return []
@@ -324,10 +316,7 @@ def _did_not_return(row: InboxRow) -> bool:
 
 
 def blocked_groups(facts: QueueFacts) -> Iterator[Finding]:
-    """Report FIFO groups that are blocked by a failed message, because the consumer has no dead-letter queue.
-
-    The blocking message was either rejected or has used up its attempts.
-    """
+    """Report FIFO groups that a rejected or exhausted message blocks, because there's no dead-letter queue."""
     if blocking := _blocking_rows(facts):
         yield Finding(
             f"{counted(len(blocking), 'message group is', 'message groups are')} blocked",
@@ -395,10 +384,7 @@ def paused_loads(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def old_messages(facts: QueueFacts) -> Iterator[Finding]:
-    """Report that the oldest message is older than ``--stuck-after``.
-
-    The finding is only a note if a worker is currently processing every message in the queue.
-    """
+    """Report a message older than ``--stuck-after``. It's only a note if workers are processing every message."""
     if _stuck_rows(facts):
         return  # reported by `stuck_messages`
     age = facts.oldest_seconds or 0
@@ -467,10 +453,7 @@ def moved_messages(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def expired_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield a note about dead-lettered events whose messages have expired from the dead-letter queue.
-
-    Messages that are still in an archive aren't counted.
-    """
+    """Yield a note about dead-lettered events whose messages have expired, and aren't in an archive."""
     if facts.dlq is None:
         return
     ages = [facts.now - row.updated_at for row in facts.dead_rows if row.is_dead_letter and row.ttl > facts.now]

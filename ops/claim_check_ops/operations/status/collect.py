@@ -237,7 +237,6 @@ def _start_components(
 def _start_leftovers(
     reads: ParallelReads, deployments: _Deployments, region: Region
 ) -> list[Future[list[Component] | None]]:
-    """Start looking in the background for queues and rows that removed components have left behind."""
     first_functions = [one.function for one in deployments]
     consumers = settings_of(ConsumerSettings, first_functions)
     relays = settings_of(RelaySettings, first_functions)
@@ -356,10 +355,7 @@ def _read_inbox(settings: ConsumerSettings | IngestSettings) -> list[InboxRow]:
 
 
 def _read_dead_rows(settings: ConsumerSettings | IngestSettings, dlq: aws.Queue | None) -> list[InboxRow]:
-    """Read the inbox rows of dead-lettered events.
-
-    Receiving from the dead-letter queue would hide messages from a redrive, but reading the rows doesn't.
-    """
+    """Read the rows of dead-lettered events. Receiving the messages instead would hide them from a redrive."""
     if not isinstance(settings, ConsumerSettings) or dlq is None:
         return []
     try:
@@ -479,10 +475,7 @@ def _read_mappings(inventory: Inventory) -> list[EventSourceMapping]:
 
 
 def _mappings_between(source: str, functions: Collection[str], region: Region) -> list[EventSourceMapping] | None:
-    """Return the event source mappings that connect a queue or table to these functions.
-
-    Return None if the mappings couldn't be read, or if there are no functions because the component is a worker.
-    """
+    """Return the mappings from a queue or table to these functions, or None if they're unknown or it's a worker."""
     if region.mappings is None or not functions:
         return None
     return [
@@ -527,10 +520,7 @@ def _former_consumers(table: str, consumers: Iterable[ConsumerSettings]) -> list
 
 
 def _former_destinations(table: str, relays: Iterable[RelaySettings]) -> list[Component]:
-    """Return a status report entry for each removed outbox destination that still has overdue messages.
-
-    Only a shared outbox table is checked. A destination counts as removed if no deployed relay sends to it.
-    """
+    """Report each destination of a shared outbox table that has overdue messages, but no deployed relay."""
     store = wiring.outbox_table(table)
     if not store.shared:
         return []
@@ -702,7 +692,6 @@ def _read_waits(url: str, *, seconds: float) -> list[_Wait]:
 
 
 def _holders(waits: Iterable[_Wait]) -> list[Finding]:
-    """Report each session that holds a lock, starting with the one that blocks the most."""
     counts = Counter(sorted((wait.holder_pid, wait.holder_user, wait.holder_application) for wait in waits))
     return [
         Finding(

@@ -30,8 +30,6 @@ WINDOW_MINUTES: Final = WINDOW // timedelta(minutes=1)
 
 @dataclass(frozen=True, slots=True)
 class FailedRead:
-    """A read that failed: what was being read, and the error message."""
-
     what: str
     error: str
 
@@ -91,8 +89,6 @@ class Metrics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventSourceMapping:
-    """A Lambda event source mapping, which connects a queue or stream to a function."""
-
     uuid: str
     function: str
     source_arn: str
@@ -185,13 +181,9 @@ class QueueFacts:
 
     @property
     def unpolled_minutes(self) -> int:
-        """The number of consecutive minutes in which messages were available, but nothing polled or processed them.
+        """The consecutive minutes in which messages were available, but nothing polled or processed them.
 
-        A worker also stops polling when all of its threads are busy, and those minutes aren't counted. Either of these
-        signs shows that a worker is busy:
-
-        - The worker holds a lease.
-        - Some in-flight messages aren't waiting for a retry, so they're presumably being processed.
+        A busy worker stops polling too. It shows by a lease, or by in-flight messages that aren't awaiting a retry.
         """
         if self.queue is None or not self.queue.visible or self.leased or self.queue.in_flight > len(self.rows):
             return 0
@@ -226,8 +218,6 @@ def _queued_since(row: InboxRow) -> float:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutboxFacts:
-    """An outbox's Lambda functions, and its pending and failed rows."""
-
     functions: FunctionFacts
     rows: Sequence[OutboxRow] | None
     now: float
@@ -243,8 +233,6 @@ class OutboxFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alarm:
-    """A firing CloudWatch alarm, with the name of its component and a link to its runbook section."""
-
     name: str
     component: str
     runbook: str

@@ -19,13 +19,7 @@ _MARKS: Final = {"unhealthy": "!", "unknown": "?", "healthy": " "}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cause:
-    """An error that one or more messages failed with.
-
-    Attributes:
-        code: The error code.
-        error: The error's text, such as ``KeyError at orders.py:7``, with "…" where it differs between messages.
-        estimated: Whether the count is an estimate, because it comes from a sample or some messages may be gone.
-    """
+    """An error, with "…" where the messages' texts differ. A count from a sample or old rows is ``estimated``."""
 
     count: int
     code: str

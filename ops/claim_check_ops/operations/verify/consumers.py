@@ -31,15 +31,14 @@ from claim_check_ops.operations.verify.checks import Check, NotTested, Steps, de
 
 if TYPE_CHECKING:
     from claim_check.inbox import InboxReader, InboxRow
+    from claim_check.publish.producer import Producer
     from claim_check.publish.sender import Published
+    from claim_check.settings import ConsumerSettings, ProducerSettings
 
 
 _OTHERS_SECONDS: Final = 10
 """How long to keep looking for test messages in a DLQ, since another command may briefly be hiding them."""
 
-if TYPE_CHECKING:
-    from claim_check.publish.producer import Producer
-    from claim_check.settings import ConsumerSettings, ProducerSettings
 
 TENANT: Final = "claim-check-verify"
 """The tenant of the test events, unless the consumer accepts only certain tenants."""
@@ -58,12 +57,7 @@ def record_of(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SentEvent:
-    """A test event that has been sent toward a consumer.
-
-    Attributes:
-        sqs_message_id: The SQS message ID, or None if the event wasn't sent directly to the consumer's queue.
-        shared: Whether other subscribers to a topic may still need the payload.
-    """
+    """A test event. It has an SQS ID if it went straight to the queue. Others may need a ``shared`` payload."""
 
     tenant_id: str
     idempotency_key: str
@@ -85,11 +79,7 @@ class ConsumerTest:
         self._tenant = next(iter(self.settings.tenants), TENANT)
 
     def checks(self) -> Iterator[Check]:
-        """Yield checks for an inline payload, a payload in S3, and a duplicate event.
-
-        If the consumer has a dead-letter queue, also yield checks for a missing payload and for another tenant's
-        payload.
-        """
+        """Check an inline payload, one in S3, a duplicate and, with a DLQ, a missing and another tenant's payload."""
         yield Check(self.name, "small payload", "completed", self._publish(sensitive=False))
         yield Check(self.name, "payload in S3", "completed", self._publish(sensitive=True))
         yield Check(self.name, "same event again", "duplicate", self._publish_twice())
@@ -157,10 +147,7 @@ class ConsumerTest:
         yield from self.follow(self._sent_event(published))
 
     def _publish_twice(self) -> Steps:
-        """Publish an event twice, and wait until the consumer has received the duplicate.
-
-        The duplicate's only effect is to extend the inbox row's TTL, so this check waits for the row to change.
-        """
+        """Publish an event twice, and wait until the duplicate has extended its row's TTL, which is its only effect."""
         event = accepted_event(self.settings)
         publisher = producer_with(self.publishing, new_identity())
         first = self._sent_event(publisher.publish(event))
@@ -225,13 +212,7 @@ def producer_with(settings: ProducerSettings, identity: str) -> Producer:
 
 
 def accepted_event(consumer: ConsumerSettings, others: Sequence[ConsumerSettings] = (), **fields: Any) -> Event:
-    """Build a test event that ``consumer`` accepts. The event has no ID yet.
-
-    Each consumer in ``others`` that would receive the event also accepts it.
-
-    Raises:
-        NotTested: The consumers have no event version or content type in common.
-    """
+    """Build a test event that ``consumer`` and any ``others`` that get it accept, or raise `NotTested`."""
     event_type = fields.pop("event_type", next(iter(consumer.event_types), "Verification"))
     tenant_id = fields.pop("tenant_id", next(iter(consumer.tenants), TENANT))
     receivers = [consumer, *(other for other in others if _selects(other, event_type, tenant_id))]
@@ -247,11 +228,7 @@ def accepted_event(consumer: ConsumerSettings, others: Sequence[ConsumerSettings
 
 
 def fields_matching(conditions: Mapping[str, Any], topic: str) -> dict[str, Any]:
-    """Return the `Event` arguments that pass the filter of a topic or event bus subscription.
-
-    Raises:
-        NotTested: A condition has no literal string value, or filters on a field that a test event can't set.
-    """
+    """Return the `Event` arguments that pass a subscription's filter. Raise `NotTested` if a test event can't."""
     fields: dict[str, Any] = {}
     for name, values in conditions.items():
         if name in _FIELDS:

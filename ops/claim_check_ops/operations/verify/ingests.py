@@ -25,11 +25,7 @@ class IngestTest:
     """
 
     def __init__(self, ingest: Ingest, ingests: Iterable[Ingest], consumers: Iterable[Consumer]) -> None:
-        """Choose the key of the test object. The stack's other ingests and consumers may get that object too.
-
-        Raises:
-            NotTested: A consumer would load the test object.
-        """
+        """Choose the test object's key. Raise `NotTested` if one of the stack's consumers would load that object."""
         self._settings = settings = ingest.settings
         self._ledger = DynamoDbLedger(shared().dynamodb, settings.ledger_table)
         followed = next(iter(settings.filters), KeyFilter())

@@ -56,10 +56,7 @@ class Routes:
         self._subscriptions: dict[str, list[Subscription]] = {}
 
     def to_destination(self, destination: str) -> Route:
-        """Choose a test event to send to a queue, topic, or event bus, and the consumer that should complete it.
-
-        If a topic or event bus has several subscribers, the first one that can be tested is chosen.
-        """
+        """Choose a test event for a queue, topic, or event bus, and the first subscriber that can be tested with it."""
         if not destination.startswith("arn:"):
             consumer = self._consumer_of(destination)
             return Route(accepted_event(consumer.settings), consumer)
@@ -125,10 +122,7 @@ def _queue_id(endpoint: str) -> str:
 
 
 class TopicTest:
-    """Checks that an event published to a topic or event bus reaches one subscribed consumer and is processed.
-
-    The test event is published with the operator's credentials.
-    """
+    """Checks that an event that the operator publishes to a topic or event bus is processed by one subscriber."""
 
     def __init__(self, resource: SubscriptionResource, routes: Routes) -> None:
         subscription = resource.read()
@@ -158,11 +152,7 @@ class TopicTest:
 
 
 class OutboxTest:
-    """Checks that a deployed outbox can deliver an event to one of its destinations.
-
-    The check writes a test event to the outbox table. The deployed relay must then send the event, using the relay's
-    own IAM role, and the destination's consumer must complete it.
-    """
+    """Checks that the deployed relay, with its own role, sends a test row, and that its consumer completes it."""
 
     def __init__(self, settings: RelaySettings, destination: str, routes: Routes) -> None:
         self.name = settings.name

@@ -24,13 +24,7 @@ _LOGICAL_IDS: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subscription:
-    """An SNS subscription, or one target of an EventBridge rule.
-
-    Attributes:
-        topic: The ARN of the topic or event bus.
-        endpoint: The ARN of the queue, or the address of whatever else receives the events.
-        conditions: The SNS filter policy, or the ``detail`` part of the rule's event pattern.
-    """
+    """An SNS subscription or a rule's target. ``conditions`` is its filter policy, or its pattern's ``detail``."""
 
     topic: str
     endpoint: str
@@ -46,11 +40,7 @@ class SubscriptionResource:
     physical_id: str
 
     def read(self) -> Subscription:
-        """Read the subscription's current configuration from AWS.
-
-        Raises:
-            ClientError, DeploymentNotFound: The resource was deleted, or can't be read.
-        """
+        """Read the subscription's current configuration from AWS."""
         if self.resource_type == _SNS_SUBSCRIPTION:
             return _sns_subscription(self.physical_id)
         name = re.split(r"[|/]", self.physical_id)[-1]  # the physical ID doesn't always include the bus
@@ -139,10 +129,7 @@ def _rules(bus: str, **request: str) -> list[Mapping[str, Any]]:
 
 
 def _may_match(rule: Mapping[str, Any]) -> bool:
-    """Return whether an EventBridge rule could match a claim-check event.
-
-    Scheduled rules, and rules for other event sources, never match.
-    """
+    """Return whether a rule could match a claim-check event, as scheduled rules and those of other sources can't."""
     if not rule.get("EventPattern"):
         return False
     sources = json.loads(rule["EventPattern"]).get("source", [EVENT_SOURCE])

@@ -306,7 +306,6 @@ class _Store(Protocol[_Row_co]):
 def changed_rows(
     store: _Store[_Row_co], name: str, *, after: float, on_progress: Callable[[str], object]
 ) -> Iterator[_Row_co]:
-    """Yield the rows that changed after a time. The progress includes the rows that the store has filtered out."""
     read = 0
 
     def count(rows: int) -> None:

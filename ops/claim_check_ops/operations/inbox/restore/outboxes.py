@@ -58,7 +58,6 @@ class Route(NamedTuple):
                 yield row
 
     def unsent_rows(self, consumer: str) -> Iterator[tuple[str, OutboxRow]]:
-        """Yield the pending and failed rows, each with its event's key in the consumer's inbox."""
         for state in ("PENDING", "FAILED"):
             for row in wiring.outbox_table(self.table).open_rows(state, [self.destination]):
                 _, tenant_id, id_hash = row.key.rsplit("#", 2)
@@ -176,7 +175,6 @@ def _unprocessed(missing: MissingEvents) -> list[InboxRow]:
 
 
 def _restaged_differently(unstaged: UnstagedEvents) -> dict[str, str]:
-    """Return the reason, by key, for each event that the outbox has with another ID or other content."""
     renamed = {key: _RENAMED.format(new_id) for key, new_id in unstaged.renamed.items()}
     return renamed | dict.fromkeys(unstaged.changed, ID_REUSED)
 
@@ -196,7 +194,6 @@ def _already_left_out(missing: MissingEvents, new_ids: Mapping[str, str]) -> lis
 
 
 def _waiting_for_relay(missing: MissingEvents, restaged: Collection[str], unsent: Mapping[str, OutboxRow]) -> set[str]:
-    """Return the keys of the missing events that would overtake an event that only the relay sends."""
     to_send = {row.key for row in missing.rows if row.key not in restaged and row.kept_message.is_readable}
     first_staged_at: dict[str | None, float] = {}
     for key, staged in unsent.items():

@@ -68,11 +68,7 @@ Sameness = Literal["same", "different", "unknown"]
 
 
 def find_missing(former: str, wanted: CompletedEvents, events: KeptMessages) -> MissingEvents:
-    """Compare the former inbox with the live one, and with the outboxes that send to its consumer.
-
-    Raises:
-        InvalidSetting: ``former`` is empty, or is the live inbox.
-    """
+    """Compare the former inbox with the live one, and with the outboxes that send to its consumer."""
     if not former:
         raise InvalidSetting("--from: is empty. Fix: pass the former inbox's table name or database URL")
     relation = sameness(former, events.settings.inbox_table)
@@ -175,8 +171,6 @@ class RecoveryPlanner(RerunPlanner):
 
 
 class Recovery(Rerun):
-    """Resends the events whose results were lost when a database was restored from a backup."""
-
     def _is_first_completion(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
         return True
 
