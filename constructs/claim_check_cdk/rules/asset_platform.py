@@ -20,13 +20,21 @@ from claim_check_cdk.rules.template import Resource, UnknownValueError
 def check_platform(
     final: Resource, declared: lambda_.Function, packages: Path, *, set_in: str, vendored: Collection[str] = ()
 ) -> Iterator[Finding]:
-    """Check a function's final runtime and architecture, unless they're known only at deployment.
+    """Check a function's final runtime and architecture.
 
     The folder ``packages`` was installed for ``declared``. ``set_in`` names the place where the user chooses both.
     ``vendored`` names the packages in that folder that the user installed, perhaps for another platform.
     """
-
-    def check(option: str, value: str, installed_for: str, unfit: list[str]) -> Iterator[Finding]:
+    for option, installed_for, unfit_for, read in (
+        ("runtime", declared.runtime.name, unfit_for_runtime, _runtime_of),
+        ("architecture", declared.architecture.name, unfit_for_architecture, _architecture_of),
+    ):
+        try:
+            value = read(final)
+            unfit = unfit_for(packages, value)
+        except UnknownValueError:  # Any value but one would fail at run time.
+            value = "a deploy-time value"
+            unfit = _without_tag(packages, lambda tag: tag.platform == "any")
         if value == installed_for:
             unfit = [name for name in unfit if canonicalize_name(name) in vendored]
             cause = "into handler_package for another platform"
@@ -42,12 +50,9 @@ def check_platform(
             limit = f"its compiled packages ({', '.join(unfit)}) were installed {cause}, so importing them can fail"
             yield Finding("asset-platform", final, f"{option} = {value}", limit, fix)
 
-    with suppress(UnknownValueError):
-        runtime = final.get("Runtime", "")
-        yield from check("runtime", runtime, declared.runtime.name, unfit_for_runtime(packages, runtime))
-    with suppress(UnknownValueError):
-        machine = _architecture_of(final)
-        yield from check("architecture", machine, declared.architecture.name, unfit_for_architecture(packages, machine))
+
+def _runtime_of(function: Resource) -> str:
+    return function.get("Runtime", "")
 
 
 def _architecture_of(function: Resource) -> str:

@@ -113,6 +113,9 @@ def _check_queue(
         dead_letters = dead_letters or templates.declared(dlq, MessageRetentionPeriod=part.retention_plan().dlq)
         yield from queues.check_dead_letter_retention(queue, dead_letters)
     if not is_created:
+        if dlq and not is_imported(part.queue) and getattr(part.queue, "dead_letter_queue", dlq) is None:
+            in_other_stage = templates.declared(part.queue)
+            yield from queues.check_redrive_target(in_other_stage, dlq.queue_arn, known(part.max_receive_count) or "…")
         return
 
     yield from queues.check_message_size(queue, part.max_message_bytes)

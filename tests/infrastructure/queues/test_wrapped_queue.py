@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from aws_cdk import CfnParameter, Duration, Size
+from aws_cdk import CfnParameter, Duration, Size, Stack, Stage
 from aws_cdk import aws_sqs as sqs
 
 from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue
@@ -126,3 +126,11 @@ def test_an_imported_queues_requirements_show_no_tokens():
 def test_a_rejected_duration_is_shown_as_a_time():
     with pytest.raises(InvalidSettingsError, match="max_batching_window = 5 s"):
         without_function(new_stack(), fifo=FifoOptions(on_poison="block"), max_batching_window=Duration.seconds(5))
+
+
+def test_a_queue_in_another_stage_is_refused_if_it_has_no_dead_letter_queue():
+    stack = new_stack()
+    other = Stack(Stage(stack.node.root, "Shared"), "Queues")
+    MessageQueue(stack, "Tested", queue=sqs.Queue(other, "Own", queue_name="own", visibility_timeout=VISIBILITY))
+    (error,) = errors_of(stack, "dead-letter-queue")
+    assert "RedrivePolicy = none" in error

@@ -1,4 +1,4 @@
-"""Synthesis warns if a function's compiled packages were installed for another runtime or architecture."""
+"""Synthesis fails if a function's compiled packages were installed for another runtime or architecture."""
 
 import aws_cdk as cdk
 import jsii
@@ -57,13 +57,13 @@ def test_a_wheels_tags_decide_where_it_runs(tmp_path, tags, runtimes, architectu
         ({"Runtime": "python3.13"}, ["runtime = python3.13"]),
         ({"Architectures": ["x86_64"]}, ["architecture = x86_64"]),
         ({"Architectures": None}, ["architecture = x86_64"]),
-        ({"Runtime": {"Ref": "Chosen"}, "Architectures": ["x86_64"]}, ["architecture = x86_64"]),
-        ({"Architectures": [{"Ref": "Chosen"}]}, []),
+        ({"Runtime": {"Ref": "Chosen"}}, ["runtime = a deploy-time value"]),
+        ({"Architectures": [{"Ref": "Chosen"}]}, ["architecture = a deploy-time value"]),
         ({"Runtime": "python3.13", "Code.S3Key": "built-in-ci.zip"}, []),
     ],
     ids=str,
 )
-def test_an_override_is_reported_if_it_is_known_to_break_the_asset(tmp_path, overrides, expected):
+def test_an_override_is_reported_if_it_can_break_the_asset(tmp_path, overrides, expected):
     stack = make_stack()
     cdk.CfnParameter(stack, "Chosen")
     built = ClaimCheckFunction(

@@ -264,3 +264,14 @@ def test_a_table_without_ttl_is_refused_instead_of_having_its_own_items_expire()
     with pytest.raises(RuntimeError, match="pass time_to_live_attribute='ttl'"):
         wrap()
     assert wrap(time_to_live_attribute="ttl") == {"AttributeName": "ttl", "Enabled": True}
+
+
+@pytest.mark.parametrize("kind", [dynamodb.Table, dynamodb.TableV2])
+@pytest.mark.parametrize("token, rule", [("key", "table-schema"), ("ttl", "row-retention")])
+def test_a_table_whose_key_or_ttl_attribute_is_a_token_fails_synthesis(kind, token, rule):
+    stack = new_stack()
+    names = {"key": "pk", "ttl": "ttl", token: cdk.CfnParameter(stack, "Name").value_as_string}
+    key = dynamodb.Attribute(name=names["key"], type=dynamodb.AttributeType.STRING)
+    without_function(stack, inbox=kind(stack, "Table", partition_key=key, time_to_live_attribute=names["ttl"]))
+    with pytest.raises(RuntimeError, match=rf"= a deploy-time value.*\[ack: claim-check:{rule}\]"):
+        Template.from_stack(stack)
