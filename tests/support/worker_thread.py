@@ -13,7 +13,7 @@ from tests.support.worker_world import PATIENCE_SECONDS
 def working(worker: Worker) -> Iterator[None]:
     """Run a worker during the block. Its polls are short, because a stop can't interrupt them."""
     thread = threading.Thread(target=worker.run, daemon=True)
-    with patch("claim_check.worker.receiver.SQS_LONG_POLL_SECONDS", 1):
+    with patch("claim_check.worker.queue.SQS_LONG_POLL_SECONDS", 1):
         thread.start()
         try:
             yield

@@ -7,7 +7,7 @@ import pytest
 
 from claim_check.spec.limits import SQS_LONG_POLL_SECONDS
 from claim_check.worker.ordering import PACE_SECONDS, PREFETCH_PAUSE_SECONDS, PREFETCH_WAIT_SECONDS, Demand
-from claim_check.worker.receiver import EXTRA_POLL_SECONDS
+from claim_check.worker.queue import EXTRA_POLL_SECONDS
 from tests.support.harness import Fakes, documents
 from tests.support.worker_world import PATIENCE_SECONDS, Gate, make_worker, wait_for
 
