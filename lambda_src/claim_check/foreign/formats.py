@@ -19,6 +19,7 @@ from claim_check.foreign.envelopes import QUOTED_TENANT
 from claim_check.foreign.extended_client import POINTER_FIELDS, is_envelope, is_pointer, parsed, unwrapped
 from claim_check.foreign.spellings import BYTE_ORDER_MARK, Fields, member_text
 from claim_check.messages.envelope_codec import QUOTED_SHA256, payload_document, unknown_fields
+from claim_check.messages.json_fields import TEXT_MAX_LENGTH
 from claim_check.messages.payload_kinds import UNCOMPRESSED_LENGTH, Claim, Inline, PinnedClaim, inline_of
 from claim_check.spec.wire_format import ATTRIBUTE_CLAIM_CHECK, GZIP
 
@@ -65,7 +66,6 @@ def _event_id_in(message: Fields) -> Any:
 
 
 def read_claim(message: Fields, reference: Fields, foreign: ForeignMessages) -> dict[str, Any]:
-    """Convert a hand-written claim to envelope fields."""
     message_id = _event_id_in(message) or message.identifier("id")
     if message_id is None:
         raise InvalidEnvelope(f"{', '.join(EVENT_IDS)} or id: the claim has no id. {_FIX}")
@@ -138,6 +138,27 @@ def _without_claim(document: Mapping[str, Any]) -> dict[str, Any]:
 def _without_claim_fields(part: Mapping[str, Any]) -> dict[str, Any]:
     read = set(map(Fields(part).spelling, _CLAIM_FIELDS))
     return {name: value for name, value in part.items() if name not in read}
+
+
+def read_plain_json(document: object, text: str, id_field: str) -> dict[str, Any]:
+    """Convert a JSON object that is its own payload, and has its ID in ``id_field``."""
+    if not isinstance(document, dict):
+        raise InvalidEnvelope(f"id_field: the body must be a JSON object with the field {id_field}. {_FIX}")
+    value = document.get(id_field)
+    if type(value) not in {str, int} or not str(value).strip() or len(str(value)) > TEXT_MAX_LENGTH:
+        problem = "is missing or null" if value is None else "is not an ID"
+        raise InvalidEnvelope(
+            f"id_field: {id_field} {problem}; expected an integer, or a string of 1 to {TEXT_MAX_LENGTH} characters. "
+            "Fix: send it, or correct id_field in ForeignMessages and redrive the message"
+        )
+    message = Fields(document)
+    return {
+        "messageId": str(value),
+        "eventType": spellings.event_type(message.unambiguous("eventType")),
+        "tenantId": message.identifier("tenantId"),
+        "correlationId": message.identifier("correlationId"),
+        **payload_document(Inline(content_type=_JSON, body=text)),
+    }
 
 
 # --- CloudEvents and EventBridge events ------------------------------------------------------------------------------
@@ -223,7 +244,6 @@ def _data(document: dict[str, Any], text: str) -> Inline:
 
 
 def _from_base64(encoded: object) -> bytes:
-    """Decode a CloudEvent's ``data_base64``. Raises `InvalidEnvelope` if it isn't Base64."""
     if isinstance(encoded, str):
         with suppress(ValueError):
             return base64.b64decode("".join(encoded.split()), validate=True)

@@ -5,7 +5,7 @@ The formats are tried in this order:
 1. This library's envelope, or a pointer with an Extended Client attribute.
 2. The consumer's own decoder.
 3. A CloudEvent, an EventBridge event, or a hand-written claim, if the consumer detects these formats.
-4. A plain body, unless it's a known kind of pointer.
+4. Plain JSON, if the consumer has an ``id_field``, or else a plain body, unless it's a known kind of pointer.
 
 Whatever the format, `claim_check.consume.acceptance` then checks the tenant, event type, bucket, and key.
 """
@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.errors import InvalidEnvelope, PermanentError
 from claim_check.foreign import extended_client
 from claim_check.foreign.envelopes import envelope_of
-from claim_check.foreign.extended_client import Found, Received, is_envelope, is_marked, parsed, unwrapped
+from claim_check.foreign.extended_client import Found, Received, is_envelope, is_marked, is_pointer, parsed, unwrapped
 from claim_check.foreign.formats import (
     EVENT_IDS,
     PARTS,
@@ -31,6 +31,7 @@ from claim_check.foreign.formats import (
     read_claim,
     read_cloud_event,
     read_eventbridge_event,
+    read_plain_json,
     reference_in,
 )
 from claim_check.foreign.spellings import BYTE_ORDER_MARK, Fields
@@ -99,6 +100,8 @@ def _common_format(received: Received, foreign: ForeignMessages) -> Envelope | N
     fields = _event(received, foreign) if foreign.detects_formats else None
     if fields is None:
         fields = _claim(received.document, foreign)
+    if fields is None and foreign.id_field and not (is_envelope(received.document) or is_pointer(received.document)):
+        fields = read_plain_json(received.document, received.body, foreign.id_field)
     return None if fields is None else envelope_of(fields, received, foreign)
 
 

@@ -26,10 +26,12 @@ from claim_check.errors import (
     RetryLater,
     UnsupportedVersion,
 )
+from claim_check.handler.call_loop import StagedAgain
 from claim_check.handler.commit_checks import current_transaction, recording_refusals, refuse
 from claim_check.handler.futures import is_future, wait_for_futures_in
 from claim_check.handler.message import Message
-from claim_check.handler.transaction import StagedAgain
+from claim_check.handler.signatures import FITTED, is_our_wrapper, takes_transaction
+from claim_check.handler.transaction import BaseTransaction
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.room import StartOver
@@ -112,13 +114,8 @@ def _mark(handler: object, find: ExpectedClaim) -> None:
     if isinstance(handler, MethodType):  # it can't have attributes
         return
     setattr(handler, _LOOKUPS, (*getattr(handler, _LOOKUPS, ()), find))
-    if _is_our_wrapper(handler):
+    if is_our_wrapper(handler):
         _mark(vars(handler)["__wrapped__"], find)
-
-
-def _is_our_wrapper(handler: object) -> bool:
-    module: str = getattr(handler, "__globals__", {}).get("__name__", "")  # `wraps` overwrites __module__
-    return module.startswith("claim_check.") and hasattr(handler, "__wrapped__")
 
 
 def _comparing(handler: Callable[..., Any], find: ExpectedClaim) -> Callable[..., Any]:
@@ -210,7 +207,7 @@ def check_claim(handler: object, *arguments: object, is_early: bool = False) -> 
 def _inside_decorator(handler: object) -> object:
     """Return what the outermost of the application's `wraps` decorators wraps, or None if the handler has none."""
     wrapped = getattr(handler, "__wrapped__", None)
-    if _is_our_wrapper(handler):
+    if is_our_wrapper(handler):
         return _inside_decorator(wrapped)
     return _inside_decorator(handler.func) if wrapped is None and isinstance(handler, partial) else wrapped
 
@@ -246,9 +243,9 @@ class HandlerCanceled(HandlerFailed):
     """The handler raised an error that is not an `Exception`, such as `asyncio.CancelledError`."""
 
 
-def synchronous(handler: Callable[..., Any]) -> Callable[..., Any]:
+def synchronous(handler: Callable[..., Any], names: tuple[str, ...] = ()) -> Callable[..., Any]:
     """Wrap a handler like `blocking`, and replace an exception group with the member that decides how it's treated."""
-    call = blocking(handler)
+    call = blocking(handler, names)
 
     @wraps(call)
     def call_without_groups(*arguments: object) -> object:
@@ -263,19 +260,23 @@ def synchronous(handler: Callable[..., Any]) -> Callable[..., Any]:
     return call_without_groups
 
 
-def blocking(handler: Callable[..., Any], *, in_iterators: bool = True) -> Callable[..., Any]:
+def blocking(
+    handler: Callable[..., Any], names: tuple[str, ...] = (), *, in_iterators: bool = True
+) -> Callable[..., Any]:
     """Wrap a handler so that calling it blocks until all of its work is done.
 
     A coroutine function runs on the process's event loop. The wrapper only raises subclasses of `Exception`, apart
     from `SystemExit` and `KeyboardInterrupt`. It leaves an exception group whole, for the application's code to catch.
     ``in_iterators`` includes the work of a returned ``pool.map``. Turn it off if the application may still read that.
+    ``names`` lists the arguments of a handler that may leave out the last one, the transaction.
 
     Raises:
-        InvalidSetting: The handler is a class or a generator function, so calling it wouldn't run its body.
+        InvalidSetting: The handler is a class or a generator function, or doesn't take ``names``.
     """
     function = _function_of(handler)
     name = name_of(function)
     _check_runs_when_called(function, name)
+    passed = slice(None if not names or takes_transaction(handler, names, name) else -1)
     watch_for_forgotten_awaits()
 
     @wraps(handler, assigned=())  # a partial can have attributes of its own
@@ -285,7 +286,7 @@ def blocking(handler: Callable[..., Any], *, in_iterators: bool = True) -> Calla
         try:
             with recording_refusals(transaction):
                 deadline = getattr(transaction, "_deadline", None)
-                result = _finished(handler(*arguments), function, deadline, in_iterators=in_iterators)
+                result = _finished(handler(*arguments[passed]), function, deadline, in_iterators=in_iterators)
         except AttributeError as error:
             if error.name in _LAMBDA_CONTEXT and any(error.obj is argument for argument in arguments):
                 raise InvalidSetting(_NOT_AN_ENTRY_POINT.format(name, error.name)) from error
@@ -300,7 +301,14 @@ def blocking(handler: Callable[..., Any], *, in_iterators: bool = True) -> Calla
             )
         return result
 
+    setattr(call, FITTED, True)
     return call
+
+
+def message_of(transaction: object) -> Message | None:
+    """Return the message that a transaction belongs to, or else the one that the running handler was given."""
+    call = getattr(transaction if isinstance(transaction, BaseTransaction) else None, "_call", None)
+    return getattr(call or getattr(current_transaction(), "_call", None), "message", None)
 
 
 def name_of(function: object) -> str:
@@ -325,7 +333,7 @@ def _check_runs_when_called(function: Callable[..., Any], name: str) -> None:
     if isinstance(function, type):
         raise InvalidSetting(f"{name}: is a class. Fix: name a function, or a method of an instance")
     for called in (function, type(function).__call__):
-        code = inspect.unwrap(called, stop=lambda wrapper: not _is_our_wrapper(wrapper))
+        code = inspect.unwrap(called, stop=lambda wrapper: not is_our_wrapper(wrapper))
         if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
             raise InvalidSetting(
                 f"{name}: is a generator function, so calling it would not run its body. Fix: remove its yield"

@@ -54,6 +54,9 @@ class Message:
         correlation_id: An ID shared by all events of one business transaction, for following it through the logs.
         idempotency_key: The key that identifies duplicates within the tenant. It equals ``message_id`` unless the
             producer set one.
+        group_id: The message group, without the tenant's prefix, or None if the message has none. It's the event's
+            ``group_id``, or a hash if that and the tenant together have 128 characters or more. On a fair queue, an
+            event without a group has the tenant.
         occurred_at: When the event happened, as a timezone-aware datetime, or None if the producer didn't say.
         published_at: When the event was published, as a timezone-aware datetime, or None if unknown.
         domain_ref: The IDs of related business objects, such as ``{"orderId": "o-1"}``.
@@ -92,6 +95,7 @@ class Message:
         self.tenant_id: str = envelope.tenant_id
         self.correlation_id: str | None = envelope.correlation_id
         self.idempotency_key: str = envelope.idempotency_key
+        self.group_id: str | None = delivery.group_id and delivery.group_id.removeprefix(f"{envelope.tenant_id}#")
         self.occurred_at: datetime | None = envelope.occurred_at
         self.published_at: datetime | None = envelope.published_at
         self.domain_ref: Mapping[str, str | int] = envelope.domain_ref

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.calling import blocking, check_claim, route_of
+from claim_check.handler.signatures import HANDLE
 from claim_check.messages.event import id_text
 from claim_check.spec.object_keys import is_name
 from claim_check.telemetry.own_code import ROUTES
@@ -50,15 +51,15 @@ class Router:
             A decorator that returns your function unchanged, so you can still test it on its own.
 
         Raises:
-            InvalidSetting: An event type is invalid or already has a handler, or calling the function wouldn't run its
-                body, as with a generator function.
+            InvalidSetting: An event type is invalid or already has a handler, the function is a generator, or it
+                takes neither ``(message, tx)`` nor ``(message)``.
         """
         names: list[Any] = [id_text(event_type) for event_type in event_types]
         if not names or not all(isinstance(name, str) and is_name(name) for name in names):
             raise InvalidSetting(f'router.on: needs event types of {_NAME}. Fix: write @router.on("OrderPlaced")')
 
         def add(handler: _Handler) -> _Handler:
-            blocking(handler)  # rejects classes and generator functions now, rather than at the first message
+            blocking(handler, HANDLE)  # rejects an unusable handler now, rather than at the first message
             for name in dict.fromkeys(names):
                 if name in self._routes:
                     raise InvalidSetting(
@@ -71,6 +72,6 @@ class Router:
 
     def __call__(self, message: Message, tx: Any) -> object:
         """Call the handler registered for the message's event type."""
-        handler = blocking(route_of(self._routes, message.event_type), in_iterators=False)
+        handler = blocking(route_of(self._routes, message.event_type), HANDLE, in_iterators=False)
         check_claim(handler, message)
         return handler(message, tx)

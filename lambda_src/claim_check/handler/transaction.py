@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from claim_check.errors import AlreadyStaged, InvalidSetting, PermanentError
 from claim_check.handler.call_loop import DuplicateEvents
-from claim_check.handler.call_loop import StagedAgain as StagedAgain  # noqa: PLC0414 - re-exported
-from claim_check.handler.call_loop import current_duplicates as current_duplicates  # noqa: PLC0414 - re-exported
+from claim_check.handler.call_loop import current_duplicates
 from claim_check.handler.commit_checks import check_commit, outages_of
 from claim_check.handler.frameworks.decorators import check_write
 
@@ -45,6 +44,7 @@ class HandlerCall:
         self.turn = turn
         self.is_rerun = is_rerun
         self.duplicates = current_duplicates.get()
+        self.message: object = None
         self.transaction: object = None
         self._new_progress = new_progress
         self._is_resumed = is_resumed
@@ -66,6 +66,7 @@ class HandlerCall:
         """Call the handler, and raise if its transaction isn't safe to commit."""
         if self._is_resumed:
             self.progress.check_start()
+        self.message = message
         self.transaction = transaction
         self.attach(transaction)
         try:

@@ -1,4 +1,4 @@
-"""Logs, metrics, and spans, none of which may hold payload data. Start at `Telemetry`, and then read `message_log`."""
+"""Logs, metrics, and spans, none of which may hold payload data."""
 
 from __future__ import annotations
 

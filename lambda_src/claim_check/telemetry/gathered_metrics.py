@@ -1,6 +1,7 @@
 """Buffers a producer's metrics, so that several publishes share one log line.
 
-A log line of metrics is often longer than the message that was published.
+A log line of metrics is often longer than the message that was published. Outside Lambda and workers, standard
+output belongs to the application, so nothing is printed unless it sets ``POWERTOOLS_METRICS_DISABLED=false``.
 
 Lambda can freeze a process after any invocation, and end it without notice. So in Lambda, metrics are buffered only
 during a consumer's batch, where the library knows when the invocation ends.
@@ -28,6 +29,9 @@ if TYPE_CHECKING:
 GATHER_SECONDS: Final = 5.0
 """The longest that metrics are buffered outside Lambda. A killed process loses at most this many seconds of them."""
 
+_WANTED_IF_SET: Final = frozenset({"POWERTOOLS_METRICS_DISABLED", "CLAIM_CHECK_CONSUMER"})
+"""Powertools reads the first variable's value itself. The second marks a worker, including its handler's threads."""
+
 output_lock: Final = PerProcess(threading.RLock)
 """A lock held while writing logs or metrics, because `sys.stdout` is neither thread-safe nor fork-safe."""
 
@@ -47,6 +51,7 @@ class GatheredMetrics:
     def __init__(self, telemetry: Telemetry) -> None:
         self._telemetry = telemetry
         self._in_lambda = "AWS_LAMBDA_FUNCTION_NAME" in os.environ
+        self._is_wanted = self._in_lambda or not _WANTED_IF_SET.isdisjoint(os.environ)
         self._emitted_at = -math.inf
         self._failed = False
 
@@ -60,12 +65,16 @@ class GatheredMetrics:
         self._telemetry.keep_logging()
 
     def count(self, metric: str, value: float = 1) -> None:
+        if not self._is_wanted and _of_this_batch.get(None) is None:
+            return
         self._telemetry.count(metric, value)
         if metric == Metric.PUBLISH_FAILED:
             self._failed = True
 
     def flush(self) -> None:
         """Emit the metrics now, or arrange for them to be emitted soon."""
+        if not self._is_wanted and _of_this_batch.get(None) is None:
+            return
         with output_lock.get():
             if self._failed or not self._postpone():
                 self.emit()

@@ -33,10 +33,7 @@ class Reason:
     was_counted: bool = False
 
     def at(self, place: str | None) -> Reason:
-        """Return this reason with ``place`` as a prefix, or unchanged if ``place`` is None.
-
-        ``place`` names the items of a load that failed, such as ``item 7``.
-        """
+        """Prefix the text with the items of a load that failed, such as ``item 7``, if there are any."""
         return self if place is None else replace(self, text=f"{place}: {self.text}")
 
 
@@ -67,13 +64,7 @@ class HeldFailures:
 
 
 class MessageLog:
-    """Writes log lines with the fields that identify a message.
-
-    Attributes:
-        telemetry: Receives the log lines and metrics.
-        count_code: Counts a failure under its error code, or hands it to ``held``.
-        fields: The identifying fields that are added to every line.
-    """
+    """Writes log lines with the ``fields`` that identify a message. ``held`` is told the code of each failure."""
 
     def __init__(
         self, telemetry: Telemetry, delivery: Delivery, envelope: Envelope | None, held: HeldFailures | None = None

@@ -88,14 +88,12 @@ def _x_ray_span(header: str) -> SpanContext:
 
 
 def fail(error_type: str) -> None:
-    """Mark the current span as failed."""
     current = trace.get_current_span()
     current.set_attribute("error.type", error_type)
     current.set_status(StatusCode.ERROR)
 
 
 def context() -> Mapping[str, str]:
-    """Return the W3C headers that continue the current trace."""
     carrier: dict[str, str] = {}
     _W3C.inject(carrier)
     return carrier

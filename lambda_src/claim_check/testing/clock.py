@@ -18,37 +18,28 @@ START = 1_783_332_930.0
 
 
 class ManualClock:
-    """A fake clock for tests. `sleep` advances the time and returns immediately.
-
-    Attributes:
-        sleeps: The duration of each call to `sleep`, in order.
-    """
+    """A clock whose `sleep` advances the time, records its duration in ``sleeps``, and returns immediately."""
 
     def __init__(self, now: float = START) -> None:
-        """Start the clock at ``now``, in seconds since the epoch."""
         self.sleeps: list[float] = []
         self._now = now
         self._monotonic = 1000.0
         self._lock = threading.Lock()
 
     def now(self) -> float:
-        """Return the current time, in seconds since the epoch."""
         with self._lock:
             return self._now
 
     def monotonic(self) -> float:
-        """Return the simulated monotonic time, in seconds."""
         with self._lock:
             return self._monotonic
 
     def sleep(self, seconds: float) -> None:
-        """Record the sleep and advance the clock, without waiting."""
         with self._lock:
             self.sleeps.append(seconds)
         self.advance(seconds)
 
     def advance(self, seconds: float) -> None:
-        """Move the clock forward."""
         with self._lock:
             self._now += seconds
             self._monotonic += seconds

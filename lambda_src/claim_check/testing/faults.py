@@ -26,11 +26,7 @@ class _Plan:
 
 @dataclass
 class Faults:
-    """Records the calls to all fakes that share it, and runs actions before or after chosen calls.
-
-    Attributes:
-        calls: The names of the calls so far, in order, such as ``"put_if_absent"`` and ``"send_batch"``.
-    """
+    """Records in ``calls`` the names of the calls to all fakes that share it, and runs actions around chosen ones."""
 
     calls: list[str] = field(default_factory=list)
     _plans: list[_Plan] = field(default_factory=list)
@@ -65,12 +61,10 @@ class Faults:
         self.fail(None, Crash(f"{when} call {index}"), when=when, skip=index)
 
     def count(self, name: str) -> int:
-        """Return how many calls with this name have been made."""
         with self._lock:
             return self.calls.count(name)
 
     def clear(self) -> None:
-        """Forget all scheduled faults and recorded calls."""
         with self._lock:
             self.calls.clear()
             self._plans.clear()

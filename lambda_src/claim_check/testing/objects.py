@@ -28,15 +28,7 @@ class FakeObject:
 
 @dataclass
 class FakeUpload:
-    """A multipart upload in progress.
-
-    Attributes:
-        key: The bucket and the object key.
-        content_type: The finished object's content type.
-        metadata: The finished object's metadata.
-        started: When the upload started, which becomes the object's last-modified time.
-        parts: The content of each part, by part number.
-    """
+    """A multipart upload in progress. ``key`` has the bucket and the object key, and ``parts`` is by part number."""
 
     key: tuple[str, str]
     content_type: str
@@ -46,14 +38,9 @@ class FakeUpload:
 
 
 class FakeBody:
-    """A fake S3 response body.
-
-    Attributes:
-        closed: Whether the connection was released.
-    """
+    """An S3 response body, whose connection breaks after ``break_after`` bytes, if that's given."""
 
     def __init__(self, content: bytes, faults: Faults, *, break_after: int | None = None) -> None:
-        """Serve ``content``; the connection breaks after ``break_after`` bytes, if given."""
         self.closed = False
         self._stream = io.BytesIO(content[:break_after])
         self._breaks = break_after is not None
@@ -70,7 +57,6 @@ class FakeBody:
         return piece
 
     def close(self) -> None:
-        """Release the connection."""
         self.closed = True
 
 
@@ -108,7 +94,6 @@ class InMemoryObjects:
         content_type: str,
         metadata: Mapping[str, str],
     ) -> str | None:
-        """Write an object unless the key already exists."""
         with self.faults.around("put_if_absent"):
             content = body if isinstance(body, bytes) else body.read()
             self._check(key, content, content_length, sha256, {"content-type": content_type, **metadata})
@@ -118,7 +103,6 @@ class InMemoryObjects:
                 return self._write(bucket, key, content, content_type, metadata)
 
     def start_upload(self, *, bucket: str, key: str, content_type: str, metadata: Mapping[str, str]) -> str:
-        """Record a new multipart upload in ``uploads``, and return its upload ID, such as ``upload-1``."""
         with self.faults.around("start_upload"), self._lock:
             self._check_headers(key, {"content-type": content_type, **metadata})
             self._versions += 1
@@ -138,7 +122,6 @@ class InMemoryObjects:
         content_length: int,
         sha256: str,
     ) -> UploadedPart:
-        """Upload one part of a multipart upload."""
         with self.faults.around("upload_part"):
             upload = self._upload(bucket, key, upload_id)
             content = body.read()
@@ -150,14 +133,12 @@ class InMemoryObjects:
     def complete_upload_if_absent(
         self, *, bucket: str, key: str, upload_id: str, parts: Sequence[UploadedPart], content_length: int
     ) -> str | None:
-        """Assemble the uploaded parts into an object unless the key already exists."""
         with self.faults.around("complete_upload_if_absent"), self._lock:
             upload = self._upload(bucket, key, upload_id)
             if self._current(bucket, key) is not None:
                 raise ObjectExists
-            if [part.number for part in parts] != sorted(upload.parts) or not parts:
-                raise PublishError("the store rejected the completion: InvalidPart")
-            if any(part.tag != _tag(upload.parts[part.number]) for part in parts):
+            uploaded = [(number, _tag(content)) for number, content in sorted(upload.parts.items())]
+            if not parts or [(part.number, part.tag) for part in parts] != uploaded:
                 raise PublishError("the store rejected the completion: InvalidPart")
             content = b"".join(upload.parts[part.number] for part in parts)
             if len(content) != content_length:
@@ -166,7 +147,6 @@ class InMemoryObjects:
             return self._write(bucket, key, content, upload.content_type, upload.metadata, started=upload.started)
 
     def abort_upload(self, *, bucket: str, key: str, upload_id: str) -> None:
-        """Discard a multipart upload."""
         with self.faults.around("abort_upload"), self._lock:
             upload = self.uploads.get(upload_id)
             assert upload is None or upload.key == (bucket, key)
@@ -175,7 +155,6 @@ class InMemoryObjects:
     def head(
         self, *, bucket: str, key: str, version_id: str | None = None, etag: str | None = None
     ) -> StoredObject | None:
-        """Return an object's metadata."""
         with self.faults.around("head"), self._lock:
             stored = self._version(bucket, key, version_id, etag)
             return None if stored is None else stored.info
@@ -183,7 +162,6 @@ class InMemoryObjects:
     def open(
         self, *, bucket: str, key: str, version_id: str | None = None, etag: str | None = None, checksum: bool = False
     ) -> OpenedObject:
-        """Start reading an object."""
         with self.faults.around("open"), self._lock:
             stored = self._version(bucket, key, version_id, etag)
             if stored is None:

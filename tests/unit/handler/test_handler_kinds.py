@@ -330,7 +330,7 @@ def test_an_error_code_that_is_not_a_valid_metric_name_affects_no_other_message(
 
 
 def test_an_error_from_a_builtin_used_as_a_handler_is_an_ordinary_failure() -> None:
-    builtin: Any = [].append
+    builtin: Any = divmod
     assert run(builtin).dead_lettered == ErrorCode.HANDLER_FAILED
 
 

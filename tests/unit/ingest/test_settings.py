@@ -20,7 +20,7 @@ SHARED = {
     "CLAIM_CHECK_INGEST_QUEUE_URL": "https://sqs/0/q",
     "CLAIM_CHECK_INGEST_LEDGER_TABLE": "ledger",
 }
-INGESTER = {**SHARED, "CLAIM_CHECK_INGEST_APPLY_PUT": "json:loads", "CLAIM_CHECK_INGEST_APPLY_DELETE": "json:dumps"}
+INGESTER = {**SHARED, "CLAIM_CHECK_INGEST_APPLY_PUT": "builtins:print", "CLAIM_CHECK_INGEST_APPLY_DELETE": "json:dumps"}
 
 
 def test_unset_variables_get_the_documented_defaults() -> None:
@@ -29,7 +29,7 @@ def test_unset_variables_get_the_documented_defaults() -> None:
         bucket="bucket",
         queue_url="https://sqs/0/q",
         ledger_table="ledger",
-        apply_put="json:loads",
+        apply_put="builtins:print",
         apply_delete="json:dumps",
     )
     found = ReconciliationSettings.from_environment(SHARED)

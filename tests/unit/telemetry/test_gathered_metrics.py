@@ -14,6 +14,7 @@ from claim_check.telemetry.gathered_metrics import GatheredMetrics
 from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.harness import Fakes
 
+ASKED = {"POWERTOOLS_METRICS_DISABLED": "false"}
 PRELUDE = """
 import multiprocessing, os, threading
 from claim_check.telemetry import gathered_metrics
@@ -44,11 +45,14 @@ child.join()
 @pytest.mark.parametrize(
     "script, variables, lines",
     [
-        pytest.param("publish(50)", {}, [1, 49], id="exit"),
-        pytest.param("publish(50); raise KeyboardInterrupt", {}, [1, 49], id="exception"),
-        pytest.param(IDLE, {}, [1, 1], id="idle"),
-        pytest.param(FORK, {}, [1, 2, 4], id="fork"),
-        pytest.param("publish(3); publish(1, 'PublishFailed'); os._exit(0)", {}, [1, 2], id="failure"),
+        pytest.param("publish(3); publish(1, 'PublishFailed')", {}, [], id="not asked"),
+        pytest.param("publish(3)", {"POWERTOOLS_METRICS_DISABLED": "true"}, [], id="disabled"),
+        pytest.param("publish(3)", {"CLAIM_CHECK_CONSUMER": "orders"}, [1, 2], id="worker"),
+        pytest.param("publish(50)", ASKED, [1, 49], id="exit"),
+        pytest.param("publish(50); raise KeyboardInterrupt", ASKED, [1, 49], id="exception"),
+        pytest.param(IDLE, ASKED, [1, 1], id="idle"),
+        pytest.param(FORK, ASKED, [1, 2, 4], id="fork"),
+        pytest.param("publish(3); publish(1, 'PublishFailed'); os._exit(0)", ASKED, [1, 2], id="failure"),
         pytest.param("publish(3); os._exit(0)", {"AWS_LAMBDA_FUNCTION_NAME": "f"}, [1, 1, 1], id="Lambda"),
     ],
 )
