@@ -221,6 +221,20 @@ def test_a_path_and_something_else_can_be_taken_in_opposite_orders(world, path, 
     deliver(world, handler, send_distinct(world, 6, size=2 * MIB), memory_budget_bytes=5 * MIB)
 
 
+@pytest.mark.usefixtures("impatient")
+def test_an_owner_that_waits_for_disk_space_does_not_count_as_writing(world, path, monkeypatch):
+    verdicts = []
+
+    def wait_for_space(*_):
+        with paths._users.get().changed:
+            verdicts.append(second.paths._is_time_to_abort(first.paths._held))
+
+    monkeypatch.setattr("claim_check.payloads.payload.Payload._reserve_disk_at", wait_for_space)
+    with new_permit(world) as first, new_permit(world) as second:
+        stream_of(b"first", first).save(path)
+    assert verdicts == [True]  # the second message may be the one that has the space
+
+
 def test_the_wait_for_a_download_that_is_held_up_ends_too(world, path, monkeypatch):
     monkeypatch.setattr(LONGEST_WAIT, 0)
     with new_permit(world) as first, new_permit(world) as second:
