@@ -99,15 +99,6 @@ def _emptying_provider(bucket: s3.Bucket, resource: s3.CfnBucket) -> Any:
     return resource.stack.node.find_child(f"{_EMPTIER_TYPE}CustomResourceProvider")
 
 
-def record_acknowledgments(construct: IConstruct, findings: Sequence[str], reason: str) -> None:
-    """Acknowledge findings for a construct and its descendants, in the form that each version of cdk-nag reads."""
-    record_for_nag_3(construct, findings, reason)
-    if HAS_NAG_2:
-        suppressions = _Suppressions(construct, findings, reason)
-        suppressions.write()
-        cdk.Aspects.of(construct).add(suppressions)
-
-
 def record_for_nag_3(construct: IConstruct, findings: Sequence[str], reason: str) -> None:
     """Acknowledge findings in a construct's metadata, which doesn't change the template."""
     if _IS_OLD_CDK:
@@ -119,7 +110,7 @@ def record_for_nag_3(construct: IConstruct, findings: Sequence[str], reason: str
 
 
 @jsii.implements(cdk.IAspect)
-class _Suppressions:
+class Nag2Suppressions:
     """Suppressions for cdk-nag 2, which reads only a resource's own metadata and that of its stack.
 
     As an aspect, this writes them again for descendants that were added later, such as a role's overflow policies. It
@@ -130,6 +121,8 @@ class _Suppressions:
         self._construct = construct
         self._findings = findings
         self._reason = f"claim-check: {reason}"  # the prefix also meets cdk-nag's minimum of 10 characters
+        self.write()
+        cdk.Aspects.of(construct).add(self)
 
     def visit(self, node: IConstruct) -> None:
         if node.node.path == self._construct.node.path:

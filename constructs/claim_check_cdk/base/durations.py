@@ -29,5 +29,4 @@ def format_seconds(seconds: int) -> str:
 
 
 def seconds_or(duration: Duration | None, default: int) -> int:
-    """Return a duration in seconds, or ``default`` if it's None."""
     return default if duration is None else int(duration.to_seconds())

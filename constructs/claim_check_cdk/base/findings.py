@@ -46,10 +46,7 @@ def severity_of(finding_id: str) -> Severity:
 
 
 def report(construct: IConstruct, finding_id: str, text: str, *, severity: Severity | None = None) -> None:
-    """Report a finding on a construct, either while the app is being defined or during synthesis.
-
-    Pass ``severity`` only for a case that is less serious than `severity_of` says.
-    """
+    """Report a finding, even during synthesis. ``severity`` is for a case that is less serious than its ID's usual."""
     full_id = f"claim-check:{finding_id}"
     severity = severity or severity_of(finding_id)
     if severity is Severity.INFO:

@@ -46,7 +46,6 @@ def is_list_token(value: object) -> bool:
 
 
 def tokens_in(text: str) -> list[str]:
-    """Return the tokens that a string contains."""
     return _TEXT_TOKEN.findall(text)
 
 
@@ -71,7 +70,6 @@ def known_seconds(duration: Duration | None) -> int | None:
 
 
 def known_bytes(size: Size | None) -> int | None:
-    """Return a size in bytes, or None if it's None or a token."""
     if size is None or size.is_unresolved():
         return None
     return int(size.to_bytes())
@@ -96,7 +94,6 @@ class _CachingProducer:
 
 
 def lazy_number(produce: Callable[[], int]) -> Any:
-    """Return a number token whose value is computed at synthesis."""
     return Token.as_number(at_synth(produce))
 
 

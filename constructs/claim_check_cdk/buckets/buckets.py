@@ -209,17 +209,13 @@ def grant_objects(
 def grant_listing(
     grantee: iam.IGrantable, bucket: s3.IBucket, patterns: Sequence[str], *, versions: bool = False
 ) -> iam.Grant:
-    """Grant permission to list the prefixes that match key patterns, and optionally the objects' versions."""
     prefixes = {"StringLike": {"s3:prefix": list(patterns)}}
     actions = ["s3:ListBucket", "s3:ListBucketVersions"] if versions else ["s3:ListBucket"]
     return _allow(grantee, bucket, actions=actions, resources=[bucket.bucket_arn], conditions=prefixes)
 
 
 def grant_read_encryption(grantee: iam.IGrantable, bucket: s3.IBucket) -> iam.Grant:
-    """Grant permission to read a bucket's default encryption settings.
-
-    If a policy requires encryption headers on uploads, the library sends these settings in the headers.
-    """
+    """Let the library read a bucket's default encryption, which it sends if a policy requires those headers."""
     return _allow(grantee, bucket, actions=["s3:GetEncryptionConfiguration"], resources=[bucket.bucket_arn])
 
 

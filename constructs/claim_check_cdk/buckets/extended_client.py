@@ -111,10 +111,7 @@ class ForeignMessages:
 
 
 def _is_plain(source: s3.IBucket | ExtendedClientBucket) -> TypeGuard[s3.IBucket]:
-    """Return whether ``source`` is a plain ``s3.IBucket``, rather than a construct that wraps a bucket.
-
-    ``isinstance`` can't be used, because it doesn't work with CDK interfaces or with an app's own copy of a construct.
-    """
+    """``isinstance`` works neither with CDK interfaces nor with an app's own copy of a construct."""
     return hasattr(source, "bucket_arn")
 
 
@@ -124,10 +121,6 @@ def check_foreign(
     event_types: Mapping[str, Collection[int]] | None,
     tenants: Collection[str] | None,
 ) -> None:
-    """Validate the pipeline's ``foreign`` argument, which accepts messages from producers that don't use this library.
-
-    Its tenant and event type must also be listed in ``tenants`` and ``event_types``, if those are given.
-    """
     if foreign is None:
         return
     for argument, name in (("tenant_id", foreign.tenant_id), ("event_type", foreign.event_type)):

@@ -36,10 +36,7 @@ class SenderBucket(RetainedForQueues):
         suffix: str = "",
         named_by: str = "foreign.buckets",
     ) -> None:
-        """Refer to another producer's bucket. ``prefix`` and ``suffix`` select the keys that the pipeline reads.
-
-        ``named_by`` is the argument name to use in error messages.
-        """
+        """``prefix`` and ``suffix`` select the keys that the pipeline reads. Errors name the argument ``named_by``."""
         super().__init__(scope, construct_id, argument="lifecycle", given=None)
         self.bucket = bucket
         self._seen = bucket
@@ -72,7 +69,6 @@ class SenderBucket(RetainedForQueues):
 
 
 def check_prefix(mistakes: Mistakes, argument: str, prefix: str) -> None:
-    """Report a prefix that the consumer would reject at run time."""
     mistakes.require(
         is_foreign_prefix(prefix) and "," not in prefix,
         argument,

@@ -264,7 +264,6 @@ def _check_arguments(mistakes: Mistakes, arguments: Mapping[str, object]) -> Non
 
 
 def _pipeline_options(construct_id: str, given: WebhookProps) -> WebhookProps:
-    """Return the pipeline's arguments, with the defaults and additions that webhooks need."""
     options = cast("WebhookProps", {name: value for name, value in given.items() if name not in _FIXES})
     options.setdefault("consumer_name", construct_id)
     if given.get("batch_size") is None:

@@ -69,7 +69,6 @@ def function_arguments(props: Mapping[str, Any], *, is_first: bool = True) -> di
 
 
 def default_options(store: PostgresStore | None) -> dict[str, Any]:
-    """Return the options that apply unless the user overrides them."""
     return {
         "runtime": getattr(lambda_.Runtime, DEFAULT_RUNTIME),
         "architecture": lambda_.Architecture.ARM_64,
@@ -91,12 +90,10 @@ def with_environment(options: Mapping[str, Any], variables: Mapping[str, str]) -
 
 
 def is_supported_python(runtime: lambda_.Runtime) -> bool:
-    """Return whether the library supports a Lambda runtime."""
     return _PYTHON.fullmatch(runtime.name) is not None
 
 
 def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[str, str]) -> None:
-    """Record a mistake for each environment variable that is reserved for the library."""
     if all(ProducerSettings.variable(field) in environment for field in ("bucket", "queue_url")):
         mistakes.add(
             argument,
@@ -118,7 +115,6 @@ def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[st
 
 
 def check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
-    """Record a mistake for each unknown option, and for an invalid architecture, log group, runtime, or destination."""
     for name in sorted(options.keys() - inspect.signature(lambda_.Function.__init__).parameters.keys()):
         mistakes.add("function_options", repr(name), "is not an argument of aws_lambda.Function", "correct its name")
     if not isinstance(architecture := options["architecture"], lambda_.Architecture):

@@ -49,7 +49,6 @@ class HandlerCode:
 
     @property
     def has_only_library(self) -> bool:
-        """Whether the user adds neither code nor dependencies to the asset."""
         return self.folder is None and self.requirements is None
 
     def check(self, mistakes: Mistakes) -> None:

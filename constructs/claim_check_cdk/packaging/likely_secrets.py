@@ -32,7 +32,6 @@ _MAX_SEARCHED_BYTES: Final = 64 * 1024
 
 
 def warning_about(files: Collection[Path], *, source: str = "handler_package") -> str | None:
-    """Return a message that lists the files from ``source`` that look like secrets, or None if there are none."""
     vendored = _vendored_among(files)  # These aren't searched, because packages include sample keys.
     found = sorted(str(file) for file in files if _is_likely_secret(file) or (file not in vendored and _has_key(file)))
     if not found:

@@ -20,10 +20,7 @@ _DIRECT_IN_PDM: Final = ("bzr", "git", "hg", "path", "svn", "url")
 
 
 def ignored_indexes(pyproject: Mapping[str, Any], used: Iterable[str]) -> list[str]:
-    """Return a warning for each package index that is configured for pip, Poetry, or PDM but not for uv.
-
-    ``used`` lists the URLs of the indexes that uv used.
-    """
+    """Return a warning for each index that is configured for pip, Poetry, or PDM, but that uv hasn't ``used``."""
     known = set(map(_place, used))
     return [
         f"{setting} names the package index {_place(url)}, but uv ignores that setting, so a public package could be "

@@ -38,7 +38,6 @@ class RebuiltWheel:
     listed_in: Path
 
     def problem(self) -> str:
-        """Return a message that names the wheel, and says how to lock it again."""
         upgrade = f"--upgrade-package {_release_of(self.path)[0]}"
         fix = f"run uv lock {upgrade} in {self.lock.project}"
         if self.lock.project is None:

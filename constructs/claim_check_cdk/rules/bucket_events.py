@@ -44,7 +44,6 @@ def check_notifies_event_bridge(bucket: Resource) -> Iterator[Finding]:
 
 @rule
 def check_notifies_queue(bucket: Resource, queue_arn: object) -> Iterator[Finding]:
-    """Check that a bucket still has a notification for a queue."""
     if all(entry.get("Queue") != queue_arn for entry in bucket.objects(f"{_NOTIFICATIONS}.QueueConfigurations")):
         value = f"{_NOTIFICATIONS} has no entry for an S3Ingest's queue"
         limit = "needs one, or its files never reach the queue"
@@ -76,7 +75,6 @@ def check_name_in_other_stack(bucket: Resource, name_at_home: object, name_elsew
 
 @rule
 def check_notification_count(bucket: Resource) -> Iterator[Finding]:
-    """Check that a bucket has no more notifications than S3 allows."""
     count = sum(len(bucket.objects(f"{_NOTIFICATIONS}.{kind}Configurations")) for kind in ("Lambda", "Queue", "Topic"))
     if count > S3_NOTIFICATIONS_PER_BUCKET:
         limit = f"S3 allows {S3_NOTIFICATIONS_PER_BUCKET}, and an S3Ingest needs several for each filter"
@@ -85,7 +83,6 @@ def check_notification_count(bucket: Resource) -> Iterator[Finding]:
 
 
 def check_pattern(event_rule: Resource) -> Iterator[Finding]:
-    """Check a rule against EventBridge's quotas on pattern size and on wildcard rules per bus."""
     size = len(sample_of(event_rule.template, _pattern_of(event_rule)))
     if size > EVENTBRIDGE_PATTERN_CHARACTERS:
         limit = f"EventBridge allows {EVENTBRIDGE_PATTERN_CHARACTERS} by default"
@@ -102,7 +99,6 @@ def check_pattern(event_rule: Resource) -> Iterator[Finding]:
 
 
 def check_rule_name(event_rule: Resource, pattern: str) -> Iterator[Finding]:
-    """Check that a rule's name matches the pattern in its target's permissions."""
     name = event_rule.raw("Name")
     if name is not None and not matches(name, pattern):
         limit = f"must match {pattern}, or its target rejects its events"

@@ -10,17 +10,9 @@ from claim_check_cdk.rules.template import PLACEHOLDER, Resource, Template
 
 
 class _Naming(NamedTuple):
-    """How a resource type is named.
-
-    Attributes:
-        name_property: The CloudFormation property that sets the name.
-        arn: The format of the ARN after the partition.
-        longest: The length to which CloudFormation truncates a generated name.
-    """
-
     name_property: str
-    arn: str
-    longest: int
+    arn: str  # after the partition
+    longest: int  # CloudFormation truncates a generated name to this length
 
 
 _TABLE: Final = _Naming("TableName", "dynamodb:{region}:{account}:table/{name}", 255)
@@ -41,7 +33,6 @@ _WILDCARDS: Final = {"*": ".*", "?": "."}
 
 
 def arn_of(resource: Resource) -> str:
-    """Return the placeholder that stands for a resource's ARN."""
     return resource.reference() if resource.type == "AWS::SNS::Topic" else resource.reference("Arn")
 
 

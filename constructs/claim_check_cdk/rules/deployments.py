@@ -23,13 +23,9 @@ _TASK_DEFINITION: Final = "AWS::ECS::TaskDefinition"
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """A function, container, or stack output that has the library's settings.
+    """A function, container, or stack output that has the library's settings in its ``variables``.
 
-    Attributes:
-        templates: The templates of the stage that it belongs to.
-        host: The function or task definition. None for a stack output, which configures a producer or worker that runs
-            elsewhere.
-        variables: Its environment variables.
+    ``host`` is the function or task definition. An output has none: it configures a process that runs elsewhere.
     """
 
     templates: Templates
@@ -46,7 +42,6 @@ class Deployment:
 
     @property
     def emits_metrics(self) -> bool:
-        """Whether the deployment emits metrics, which it does if it's a consumer or has a service name."""
         has_service = any(name.startswith(SETTING_PREFIX) and name.endswith("_SERVICE") for name in self.variables)
         return has_service or self.consumes is not None
 
@@ -82,7 +77,6 @@ class Deployment:
 
 
 def deployments(templates: Templates) -> Iterator[Deployment]:
-    """Yield each function, container, and stack output that has any of the library's settings."""
     for host, variables in _environments(templates):
         if isinstance(variables, dict) and any(name.startswith(SETTING_PREFIX) for name in variables):
             yield Deployment(templates, host, variables)

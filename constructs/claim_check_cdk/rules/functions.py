@@ -108,7 +108,6 @@ def _has_variables(variables: Mapping[str, str], prefix: str) -> bool:
 
 
 def check_host(deployment: Deployment) -> Iterator[Finding]:
-    """Check that a function or task has the resources that its settings assume, and no incompatible options."""
     host = deployment.host
     kind = deployment.consumes
     if host is None:
@@ -130,7 +129,6 @@ def check_host(deployment: Deployment) -> Iterator[Finding]:
 
 
 def runs_entry_point(function: Resource) -> bool:
-    """Return whether a function's handler is one of the library's entry points."""
     return str(function.raw("Handler")).startswith(_ENTRY_POINTS)
 
 
@@ -210,7 +208,6 @@ def _check_modes(function: Resource, *, consumes: bool) -> Iterator[Finding]:
 
 
 def check_metrics_arrive(deployment: Deployment) -> Iterator[Finding]:
-    """Check that a function or container has metrics turned on, and that its log group supports embedded metrics."""
     host = deployment.host
     if host is None or not deployment.emits_metrics:
         return

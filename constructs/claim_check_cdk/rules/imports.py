@@ -55,11 +55,7 @@ def modules_loaded(entry_point: str, variables: Mapping[str, object]) -> list[st
 def check_imports(
     function: Resource, entry_point: str, asset: Bundle, requirements: Path | None, *, has_other_code: bool
 ) -> Iterator[Finding]:
-    """Check that the handlers' imports can be resolved.
-
-    A missing module is an error. If something else, such as a layer, could provide the module, the finding is only an
-    info message.
-    """
+    """Check the handlers' imports. A missing module is only noted if something else, such as a layer, could have it."""
     variables = function.properties.get("Environment", {})
     variables = variables.get("Variables") if isinstance(variables, dict) else None
     minor = str(function.properties.get("Runtime")).removeprefix("python3.")
@@ -80,24 +76,24 @@ def check_imports(
         "its Python version includes it": int(minor) > NEWEST_KNOWN_MINOR,
     }
     doubt = next((reason for reason, applies in other_sources.items() if applies), None)
-    limit = f"the function's asset has no such module, so every invocation would fail{_unless(doubt)}"
+    unless = "" if doubt is None else f" unless {doubt}"
+    severity = Severity.ERROR if doubt is None else Severity.INFO
+    limit = f"the function's asset has no such module, so every invocation would fail{unless}"
     for absent in missing:
         value = f"{absent.place or 'The function'} needs the module {absent.module}"
         fix = _fix_for(absent, modules, folders, requirements)
-        yield Finding(_RULE, function, value, limit, fix, severity=Severity.ERROR if doubt is None else Severity.INFO)
+        yield Finding(_RULE, function, value, limit, fix, severity=severity)
     for error in scan.syntax_errors:
         yield _syntax_error(function, error, minor=int(minor), may_be_unused=doubt is not None)
     if _lacks_libpq(asset.path):
-        yield _missing_libpq(function, doubt)
+        limit = f"neither Lambda nor the function's asset has it, so importing psycopg would fail{unless}"
+        fix = "depend on psycopg[binary], which includes libpq"
+        yield Finding(_RULE, function, "psycopg needs the library libpq", limit, fix, severity=severity)
     for name, added in ADDED_IN.items():  # `HandlerCode` knows only the standard modules of this machine's Python.
         if added <= int(minor) and source_of(asset.path, name) and not has_other_code:
             limit = f"Python 3.{minor} has one too, so importing either can fail"
             fix = "rename it, and update its imports"
             yield Finding(_RULE, function, f"has a module named {name}", limit, fix)
-
-
-def _unless(doubt: str | None) -> str:
-    return "" if doubt is None else f" unless {doubt}"
 
 
 def _own_names(modules: list[str], folders: Mapping[Path, str]) -> set[str]:
@@ -110,17 +106,6 @@ def _own_names(modules: list[str], folders: Mapping[Path, str]) -> set[str]:
 def _lacks_libpq(asset: Path) -> bool:
     packages = versions_in(asset)
     return "psycopg" in packages and "psycopg-binary" not in packages and not any(asset.rglob("libpq.so*"))
-
-
-def _missing_libpq(function: Resource, doubt: str | None) -> Finding:
-    return Finding(
-        _RULE,
-        function,
-        "psycopg needs the library libpq",
-        f"neither Lambda nor the function's asset has it, so importing psycopg would fail{_unless(doubt)}",
-        "depend on psycopg[binary], which includes libpq",
-        severity=Severity.ERROR if doubt is None else Severity.INFO,
-    )
 
 
 def _syntax_error(function: Resource, error: str, *, minor: int, may_be_unused: bool) -> Finding:

@@ -132,14 +132,12 @@ def _check_concurrency(mapping: Resource, function: Resource) -> Iterator[Findin
 
 
 def check_visibility_for_functions(templates: Templates, queue: Resource) -> Iterator[Finding]:
-    """Check a queue's visibility timeout against each function that the app maps to it."""
     for mapping in _enabled_mappings_of(templates, queue):
         if function := _function_of(templates, mapping):
             yield from _check_mapped_visibility(mapping, function, queue)
 
 
 def _enabled_mappings_of(templates: Templates, queue: Resource) -> Iterator[Resource]:
-    """Yield the event source mappings that read a queue."""
     for mapping in templates.of_type(MAPPING):
         is_of_queue = templates.referenced(mapping.raw("EventSourceArn"), QUEUE) is queue
         if is_of_queue and str(mapping.raw("Enabled")).lower() != "false":
@@ -163,7 +161,6 @@ def _function_of(templates: Templates, mapping: Resource) -> Resource | None:
 
 @rule
 def _check_mapped_visibility(mapping: Resource, function: Resource, queue: Resource) -> Iterator[Finding]:
-    """Check a queue's visibility timeout against one function and its mapping."""
     if number_of(queue, "VisibilityTimeout") < SQS_MAX_VISIBILITY_SECONDS:  # The maximum suits any timeout.
         timeout = function.get("Timeout", LAMBDA_DEFAULT_SECONDS)
         yield from check_visibility(queue, timeout=timeout, window=mapping.get("MaximumBatchingWindowInSeconds", 0))

@@ -63,7 +63,6 @@ def _check_parts(templates: Templates) -> Iterator[Finding]:
 
 
 def check_policies_at_synth(grantee: iam.IGrantable) -> None:
-    """Make synthesis fail if the grantee is a role in this app and its policies exceed IAM's size limits."""
     if isinstance(role := grantee.grant_principal, iam.Role):
         apply_rules("role", role)
 

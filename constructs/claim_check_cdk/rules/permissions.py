@@ -128,7 +128,6 @@ def _assumes(statement: dict[str, Any], role: Resource) -> bool:
 
 
 def check_no_loop(deployment: Deployment) -> Iterator[Finding]:
-    """Check that a consumer or an ingester can't write objects that would become its own events."""
     locations = list(watched_locations(deployment))
     watcher = "the S3Ingest" if deployment.consumes is IngestSettings else "load_from()"
     with suppress(UnknownValueError):  # A policy that can't be read is no sign of a loop.
@@ -195,7 +194,6 @@ def _role_of(deployment: Deployment) -> Resource | None:
 
 
 def _destinations_of(relay: Deployment) -> Iterator[Resource]:
-    """Yield the queues, topics, and event buses in this app that a relay sends to."""
     destinations = parse_json(relay.setting(RelaySettings, "destinations"))
     for destination in destinations.values() if isinstance(destinations, dict) else ():
         match destination:
@@ -297,10 +295,7 @@ def _may_be_allowed(templates: Templates, role: Resource, statements: list[dict[
 
 
 class Location(NamedTuple):
-    """A set of S3 objects, selected by bucket, key prefix, and key suffix.
-
-    ``bucket`` is the bucket name as it appears in the consumer's settings.
-    """
+    """A set of S3 objects. ``bucket`` is the name as it appears in the consumer's settings."""
 
     bucket: str
     prefix: str
@@ -336,10 +331,7 @@ class Location(NamedTuple):
 
 
 def _drop_locations(deployment: Deployment) -> Iterator[Location]:
-    """Yield the S3 locations in a consumer's ``load_from`` setting.
-
-    Malformed settings aren't reported here, because `functions.check_settings` reports them.
-    """
+    """Yield the locations in a consumer's ``load_from``. `functions.check_settings` reports a malformed setting."""
     entries = listed(parse_json(deployment.setting(ConsumerSettings, "load_from")))
     for entry in DropLocation._ungrouped(entries):  # noqa: SLF001 - shared with the runtime, but not public
         if isinstance(entry, dict):
@@ -357,7 +349,6 @@ def watched_locations(deployment: Deployment) -> Iterator[Location]:
 
 
 def sender_locations(deployment: Deployment) -> Iterator[Location]:
-    """Yield the S3 locations in a consumer's ``load_from`` and ``foreign`` settings."""
     yield from _drop_locations(deployment)
     foreign = parse_json(deployment.setting(ConsumerSettings, "foreign"))
     for folder in listed(foreign.get("buckets")) if isinstance(foreign, dict) else ():
@@ -369,7 +360,6 @@ def sender_locations(deployment: Deployment) -> Iterator[Location]:
 
 
 def check_session_policies(deployment: Deployment) -> Iterator[Finding]:
-    """Check that the longest per-tenant session policy is within the STS size limit."""
     role = deployment.resource(ConsumerSettings, "payload_role", "AWS::IAM::Role")
     if role is None:
         return

@@ -19,7 +19,7 @@ from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.findings import Severity, report
 from claim_check_cdk.base.registry import Registry, stage_of
 from claim_check_cdk.base.tokens import known
-from claim_check_cdk.base.validation import Mistakes, describe
+from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, Mistakes, describe
 from claim_check_cdk.policies.service_access import refuse_foreign, with_key
 from claim_check_cdk.rules.vpc_endpoints import check_endpoints
 
@@ -230,25 +230,14 @@ class PostgresStore:
                 "PostgresStore.",
             )
             return
-        mistakes = Mistakes(describe(user))
-        mistakes.add(
-            "store",
-            summed,
-            f"must be at most max_connections = {limit}",
-            f"{fix}, use an RDS Proxy, or pass the database's actual max_connections to PostgresStore",
-        )
-        mistakes.raise_all()
+        fix += ", use an RDS Proxy, or pass the database's actual max_connections to PostgresStore"
+        mistake = Mistake("store", summed, f"must be at most max_connections = {limit}", fix)
+        raise InvalidSettingsError(describe(user), [mistake])
 
     def check_network(self, function: lambda_.CfnFunction) -> None:
         """Warn at synthesis if a function's VPC has no route or endpoint to an AWS service that the function calls."""
-        construct = function.node.scope
-        if self.vpc is None or not isinstance(construct, lambda_.Function):
-            return
-        checked = Registry.of(function).used["function with checked endpoints"]
-        entry = (function.node.path, None, None)
-        if entry not in checked:
-            checked.append(entry)
-            check_endpoints(construct, self.vpc)
+        if self.vpc is not None and function.node.scope is not None:
+            check_endpoints(function.node.scope, self.vpc)
 
     def _check(self, user: object) -> None:
         is_secret = _is_secret(self._database)
@@ -336,10 +325,7 @@ class PostgresStore:
         return f"postgresql://{login}{address}/{path}?{options}&auth={self._auth}"
 
     def _order(self, *, users: Sequence[IConstruct] = (), migrations: Sequence[IConstruct] = ()) -> None:
-        """Make every construct that connects to this database depend on the database's migrations in its stage.
-
-        ``users`` (the constructs that connect) and ``migrations`` are added to those from earlier calls.
-        """
+        """Add to the constructs that connect to this database, and to its migrations, which those must wait for."""
         used = Registry.of(self._database).used
         all_users = used[f"user of database {self.identity}"]
         all_migrations = used[f"migration of database {self.identity}"]
@@ -359,7 +345,6 @@ class PostgresStore:
         return grant
 
     def _accept(self, function: Any) -> None:
-        """Allow a function's connections in the database's security groups."""
         for group in self._security_groups(function):
             for source in function.connections.security_groups:
                 # remote_rule puts the rule in the function's stack, which already references the database's stack.
@@ -390,12 +375,10 @@ def _function_of(grantee: iam.IGrantable) -> Any:
 
 
 def _has_own_function(grantee: iam.IGrantable) -> bool:
-    """Return whether the grantee is a function that this app creates."""
     return isinstance(_function_of(grantee), lambda_.Function)
 
 
 def _quoted(name: str | None) -> str:
-    """URL-encode a name, unless it's a token."""
     if name is None:
         return ""
     return quote(name, safe="") if known(name) else name
@@ -409,7 +392,6 @@ def _imported(stack: Stack, name: str) -> Server:
 
 
 def store_of(table: object) -> PostgresStore | None:
-    """Return ``table`` if it's a `PostgresStore`, or None if it's a DynamoDB table."""
     return table if isinstance(table, PostgresStore) else None
 
 
@@ -422,12 +404,10 @@ def _is_secret(server: Server) -> bool:
 
 
 def _is_dsql(server: Server) -> bool:
-    """Return whether the server is an Aurora DSQL cluster."""
     return getattr(server, "cfn_resource_type", None) == "AWS::DSQL::Cluster"
 
 
 def _is_proxy(server: Server) -> bool:
-    """Return whether the server is an RDS Proxy."""
     return hasattr(server, "db_proxy_arn")
 
 

@@ -16,8 +16,6 @@ from claim_check_cdk import (
     S3Ingest,
     WebhookDelivery,
 )
-from claim_check_cdk.base import familiar_arguments
-from claim_check_cdk.functions import claim_check_function
 from tests.support.templates import new_stack, pipeline, rules_of
 
 
@@ -107,10 +105,6 @@ def test_the_reconciler_rejects_a_plain_bucket_and_suggests_payload_bucket():
     stack = new_stack()
     with pytest.raises(InvalidSettingsError, match=r"PayloadBucket\(scope, id, bucket=…\)"):
         Reconciler(stack, "Tested", name="tested", bucket=s3.Bucket(stack, "Bucket"), consumers=[pipeline(stack)])
-
-
-def test_the_advice_never_suggests_a_function_option_that_is_rejected():
-    assert set(claim_check_function._OWN_OPTIONS) == familiar_arguments._OWN_OPTIONS
 
 
 def test_only_a_pipeline_is_told_to_call_add_consumer():

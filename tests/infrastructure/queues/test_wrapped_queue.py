@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from aws_cdk import CfnParameter, Duration, Size, Stack, Stage
+from aws_cdk import CfnParameter, Duration, Environment, Size, Stack, Stage
 from aws_cdk import aws_sqs as sqs
 
 from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue
@@ -11,6 +11,7 @@ from tests.support.templates import (
     broken_rules_of,
     errors_of,
     imported_queue,
+    new_app,
     new_stack,
     rules_of,
     warnings_of,
@@ -129,8 +130,9 @@ def test_a_rejected_duration_is_shown_as_a_time():
 
 
 def test_a_queue_in_another_stage_is_refused_if_it_has_no_dead_letter_queue():
-    stack = new_stack()
-    other = Stack(Stage(stack.node.root, "Shared"), "Queues")
+    app = new_app()
+    stack = Stack(app, "Stack", env=Environment(account="111122223333", region="eu-west-1"))
+    other = Stack(Stage(app, "Shared"), "Queues", env=Environment(account="444455556666", region="eu-west-1"))
     MessageQueue(stack, "Tested", queue=sqs.Queue(other, "Own", queue_name="own", visibility_timeout=VISIBILITY))
     (error,) = errors_of(stack, "dead-letter-queue")
     assert "RedrivePolicy = none" in error
