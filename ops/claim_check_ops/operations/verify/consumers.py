@@ -215,6 +215,7 @@ def accepted_event(consumer: ConsumerSettings, others: Sequence[ConsumerSettings
     """Build a test event that ``consumer`` and any ``others`` that get it accept, or raise `NotTested`."""
     event_type = fields.pop("event_type", next(iter(consumer.event_types), "Verification"))
     tenant_id = fields.pop("tenant_id", next(iter(consumer.tenants), TENANT))
+    group_id = fields.pop("group_id", uuid.uuid4().hex if is_fifo(consumer.queue_url) else None)
     receivers = [consumer, *(other for other in others if _selects(other, event_type, tenant_id))]
     return Event(
         event_type,
@@ -222,14 +223,14 @@ def accepted_event(consumer: ConsumerSettings, others: Sequence[ConsumerSettings
         event_version=_common_version(receivers, event_type),
         payload=b'{"test":true}',
         content_type=_common_content_type(receivers),
-        group_id=uuid.uuid4().hex if is_fifo(consumer.queue_url) else None,
+        group_id=group_id,
         **fields,
     )
 
 
 def fields_matching(conditions: Mapping[str, Any], topic: str) -> dict[str, Any]:
     """Return the `Event` arguments that pass a subscription's filter. Raise `NotTested` if a test event can't."""
-    fields: dict[str, Any] = {}
+    fields: dict[str, Any] = {"group_id": uuid.uuid4().hex} if is_fifo(topic) else {}
     for name, values in conditions.items():
         if name in _FIELDS:
             fields[_FIELDS[name]] = _plain_value(name, values)

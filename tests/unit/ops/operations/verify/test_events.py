@@ -28,6 +28,11 @@ def test_verify_picks_an_event_version_and_content_type_supported_by_all_receivi
     assert (event.event_type, event.event_version, event.content_type) == ("Scanned", 2, "application/pdf")
 
 
+def test_an_event_for_a_fifo_topic_has_a_group_even_if_the_queue_is_standard():
+    assert accepted_event(consumer(), **fields_matching({}, f"{TOPIC}.fifo")).group_id
+    assert accepted_event(consumer(), **fields_matching({}, TOPIC)).group_id is None
+
+
 @pytest.mark.parametrize(
     "other, reason",
     [({"event_types": {"Scanned": (2,)}}, "no common version"), ({"content_types": ("image/*",)}, "no common content")],
