@@ -151,9 +151,7 @@ class _QueueOptions:
         ),
     ] = None
     archive: Annotated[bool, typer.Option("--archive/--no-archive", help="Include archived messages.")] = True
-    archive_bucket: Annotated[
-        str | None, typer.Option(help="Archive bucket. Default: the consumer's; none for an ingest.")
-    ] = None
+    archive_bucket: Annotated[str | None, typer.Option(help="Archive bucket. Default: the deployed one.")] = None
 
 
 Filters = Annotated[Selection, OptionGroup(_selection)]
@@ -185,9 +183,7 @@ def _exit_codes() -> Iterator[None]:
 @contextmanager
 def _opened(target: Target, queue: _QueueOptions, *, required: bool = True) -> Iterator[DeadLetterQueue]:
     with terminal.exit_codes(), exit_on_sigterm():
-        dlq = find_dlq(
-            target, queue.dlq_url, queue.archive_bucket, archive=queue.archive, required=required, warn=terminal.warn
-        )
+        dlq = find_dlq(target, queue.dlq_url, queue.archive_bucket, archive=queue.archive, required=required)
         name_account(dlq.url)
     with _exit_codes():
         yield replace(dlq, source_queue=queue.source_queue, observer=Terminal())

@@ -1,7 +1,6 @@
 """The CLI's and the runbook's advice gives the right result during a backlog, and leaves a second consumer alone."""
 
 import json
-import re
 from pathlib import Path
 
 import pytest
@@ -310,8 +309,8 @@ def test_the_operator_of_an_ingest_can_redrive_its_archived_notifications(accoun
     queue._move(queue.messages[-1], dlq)
     account.wait(days=13)
     assert dlq.messages == []
-    (option,) = re.findall(r"--archive-bucket \S+", account.cli("dlq list --ingest mirror").stderr)
+    assert "No messages" in account.cli("dlq list --ingest mirror --no-archive").output
     (note,) = (one for one in json.loads(account.cli("status --json").stdout)["findings"] if one["severity"] == "note")
     assert json.loads(account.cli(f"{note['command'].removeprefix('claim-check ')} --json").stdout)["seen"] == 1
-    assert "sent 1 message" in account.cli(f"dlq redrive --ingest mirror {option} --go").output
-    assert "No messages" in account.cli(f"dlq list --ingest mirror {option}").output
+    assert "sent 1 message" in account.cli("dlq redrive --ingest mirror --go").output
+    assert "No messages" in account.cli("dlq list --ingest mirror").output

@@ -428,7 +428,6 @@ def find_dlq(
     owner: Consumer | Ingest | None = None,
     archive: bool = True,
     required: bool = True,
-    warn: Callable[[str], object] = lambda _: None,
 ) -> DeadLetterQueue:
     """Find the dead-letter queue of the target, or of ``owner``. Unless it's ``required``, it may be `is_missing`."""
     catalog = discover()
@@ -441,10 +440,8 @@ def find_dlq(
                 "or skipped. Fix: find the error in its function's log, and deploy a handler that accepts or ignores "
                 "the object. To read a former dead-letter queue, pass --dlq-url"
             )
-        has_listed_functions = target.function is None and owner.function.deployed_name is not None
-        omits_archive = archive and archive_bucket is None  # reading it by default would need more permissions
-        if omits_archive and has_listed_functions and (found := discover({}).archive_bucket(url)):
-            warn(f"Any archived messages are left out. To include them, add --archive-bucket {found}")
+        if archive and archive_bucket is None and owner.function.deployed_name is not None:
+            archive_bucket = discover({}).archive_bucket(url)  # the shell's variables can only be a consumer's
         bucket = archive_bucket if archive else None
         dlq = DeadLetterQueue.of(queue_settings(owner.settings), url=url, archive_bucket=bucket)
         return replace(dlq, inbox=cast("InboxStore", NoRows()), ingest=owner.settings, log_group=owner.function.logs)

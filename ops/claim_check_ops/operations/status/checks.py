@@ -439,8 +439,7 @@ def archived_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
     if facts.archived:
         at_least = "at least " if facts.archived >= MAX_ROWS else ""
         messages = counted(facts.archived, "dead-lettered message is", "dead-lettered messages are")
-        bucket = None if isinstance(facts.settings, ConsumerSettings) else facts.archive_bucket  # an ingest's is opt-in
-        command = facts.functions.suggest("dlq list", archive_bucket=bucket)
+        command = facts.functions.suggest("dlq list")
         yield Finding(f"{at_least}{messages} waiting in the archive", command, severity="note")
 
 

@@ -325,7 +325,6 @@ def _read_queue(
         rows=rows.result() or (),
         dead_rows=dead_rows.result() or (),
         archived=archived,
-        archive_bucket=region.archive_of(settings.dlq_url) if archived and settings.dlq_url else None,
         redrives=redrives.result() or (),
         route_faults=faults.result() or (),
         now=time.time(),

@@ -148,7 +148,6 @@ class QueueFacts:
     stuck_after: float
     dead_rows: Sequence[InboxRow] = ()
     archived: int | None = 0
-    archive_bucket: str | None = None
     route_faults: Sequence[RouteFault] = ()
     log_group: str | None = None
     continues_by: float | None = None
