@@ -17,7 +17,7 @@ from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES
 from claim_check_cdk.base.tokens import known_bytes, known_seconds, number_text
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.parts import PipelineBucket, PipelineInbox
-from claim_check_cdk.pipeline.props import PipelineProps
+from claim_check_cdk.pipeline.props import PipelineProps, accepted_versions
 from claim_check_cdk.policies.payload_role import PayloadRole
 from claim_check_cdk.queues.queue_arguments import group_settings
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
@@ -70,7 +70,7 @@ class Environment:
         """Return the variables of a function or worker, including ``more``."""
         queue = self.queue_consumer.queue
         redrive: sqs.DeadLetterQueue | None = getattr(queue.queue, "dead_letter_queue", None)
-        event_types = self.props.get("event_types") or {}
+        event_types = accepted_versions(self.props) or {}
         foreign = self.props.get("foreign")
         consumer = ConsumerSettings.to_environment(
             **self._shared_settings(),

@@ -45,9 +45,10 @@ class EventProps(TypedDict, total=False):
     """Whether completed and dead-lettered inbox rows keep their message, so that ``claim-check inbox rerun`` can send
     it again."""
 
-    event_types: Mapping[str, Collection[int]] | None
-    """The event types to accept, each with its accepted versions, such as ``{"OrderPlaced": [1, 2]}``. Other events are
-    dead-lettered, and the consumer can't read payloads of other types. By default, all are accepted."""
+    event_types: Mapping[str, Collection[int]] | Collection[str] | None
+    """The event types to accept. A list, such as ``["OrderPlaced"]``, accepts version 1 of each, which is an event's
+    default. For other versions, pass ``{"OrderPlaced": [1, 2]}``. Other events are dead-lettered, and the consumer
+    can't read payloads of other types. By default, all are accepted."""
     tenants: Collection[str] | None
     """The tenants to accept. Events from other tenants are dead-lettered, and the consumer can't read their payloads in
     the pipeline's own bucket. To limit its reads in a foreign bucket too, use ``isolate_tenants``. By default, all are
@@ -83,6 +84,12 @@ class EventProps(TypedDict, total=False):
 
 class PipelineProps(ConsumerProps, EventProps, total=False):
     """The options of `ClaimCheckPipeline`."""
+
+
+def accepted_versions(props: EventProps) -> Mapping[str, Collection[int]] | None:
+    """Return ``event_types`` with the accepted versions of each type, even if it was passed as a list."""
+    event_types = props.get("event_types")
+    return event_types if event_types is None or isinstance(event_types, Mapping) else dict.fromkeys(event_types, (1,))
 
 
 def check_props(
@@ -123,8 +130,8 @@ def check_props(
 
 
 def _check_accepted(mistakes: Mistakes, props: EventProps) -> None:
-    event_types = props.get("event_types")
-    check_names(mistakes, "event_types", event_types)
+    event_types = accepted_versions(props)
+    check_names(mistakes, "event_types", props.get("event_types"))
     check_names(mistakes, "tenants", props.get("tenants"))
     for name, versions in (event_types or {}).items():
         if min(versions, default=0) < 1:

@@ -112,6 +112,34 @@ def update_mappings(provisioners: Any, service: Any) -> None:
     provisioners._RESOURCE_HANDLERS["AWS::Lambda::EventSourceMapping"].update(create=create, update=update)
 
 
+def keep_fifo_topics(provisioners: Any, sns: Any, sqs: Any) -> None:
+    """Deploy a FIFO topic as one, and deliver its messages as AWS does: with a group only to FIFO queues.
+
+    Unpatched, MiniStack deploys a standard topic, which drops the groups of a batch. It also numbers no message that
+    comes from a topic.
+    """
+    create, deliver = provisioners._sns_create, sns._deliver_to_sqs
+
+    def create_topic(logical_id: str, properties: dict[str, Any], stack: object) -> _Resource:
+        topic: _Resource = create(logical_id, properties, stack)
+        if properties.get("FifoTopic"):
+            by_content = str(properties.get("ContentBasedDeduplication", False)).lower()
+            sns._topics[topic[0]]["attributes"].update(FifoTopic="true", ContentBasedDeduplication=by_content)
+        return topic
+
+    def deliver_in_order(endpoint: str, *arguments: object, **options: Any) -> None:
+        if options["topic_arn"].endswith(".fifo") and not endpoint.endswith(".fifo"):
+            options |= {"message_group_id": "", "message_dedup_id": ""}
+        deliver(endpoint, *arguments, **options)
+        if endpoint.endswith(".fifo") and (queue := sqs._queue_by_arn(endpoint)):
+            for message in [message for message in queue["messages"] if not message.get("seq")]:
+                queue["fifo_seq"] = queue.get("fifo_seq", 0) + 1
+                message["seq"] = str(queue["fifo_seq"]).zfill(20)
+
+    provisioners._sns_create = provisioners._RESOURCE_HANDLERS["AWS::SNS::Topic"]["create"] = create_topic
+    sns._deliver_to_sqs = deliver_in_order
+
+
 _UNUSED_METRIC: Final = {"Metrics": None, "Namespace": "Emulator", "MetricName": "MetricMath"}
 
 
