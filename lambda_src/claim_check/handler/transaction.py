@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from claim_check.errors import AlreadyStaged, InvalidSetting, PermanentError
-from claim_check.handler.call_loop import DuplicateEvents
-from claim_check.handler.call_loop import current_duplicates
+from claim_check.handler.call_loop import DuplicateEvents, current_duplicates
 from claim_check.handler.commit_checks import check_commit, outages_of
 from claim_check.handler.frameworks.decorators import check_write
 
