@@ -31,7 +31,6 @@ from claim_check.handler.commit_checks import current_transaction, recording_ref
 from claim_check.handler.futures import is_future, wait_for_futures_in
 from claim_check.handler.message import Message
 from claim_check.handler.signatures import FITTED, is_our_wrapper, takes_transaction
-from claim_check.handler.transaction import BaseTransaction
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.room import StartOver
@@ -307,8 +306,9 @@ def blocking(
 
 def message_of(transaction: object) -> Message | None:
     """Return the message that a transaction belongs to, or else the one that the running handler was given."""
-    call = getattr(transaction if isinstance(transaction, BaseTransaction) else None, "_call", None)
-    return getattr(call or getattr(current_transaction(), "_call", None), "message", None)
+    call = getattr(transaction, "_call", None) or getattr(current_transaction(), "_call", None)
+    message = getattr(call, "message", None)
+    return message if isinstance(message, Message) else None
 
 
 def name_of(function: object) -> str:
