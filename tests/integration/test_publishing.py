@@ -141,8 +141,9 @@ def configured(world: RecordedProducer, monkeypatch: pytest.MonkeyPatch) -> Iter
 
 
 def test_producer_function_publishes_and_returns_the_result(
-    configured: RecordedProducer, capsys: pytest.CaptureFixture[str]
+    configured: RecordedProducer, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setenv("POWERTOOLS_METRICS_DISABLED", "false")  # this process isn't Lambda
     base = {"tenantId": "t-1", "eventType": "DocumentUploaded"}
     context = cast("Any", Context())
     inline = handlers.producer(base | {"payload": {"a": 1}}, context)

@@ -36,7 +36,8 @@ def producer(**variables):
     return wiring.producer(settings, retry=Retry(attempts=2, base=0))
 
 
-def test_publishing_an_event_makes_one_request_and_emits_one_metric_record(aws, capsys, caplog):
+def test_publishing_an_event_makes_one_request_and_emits_one_metric_record(aws, capsys, caplog, monkeypatch):
+    monkeypatch.setenv("POWERTOOLS_METRICS_DISABLED", "false")
     aws.answers = [ACCEPTED]
     assert producer().publish(EVENT).sqs_message_id == "m"
     assert len(aws.requests) == 1
