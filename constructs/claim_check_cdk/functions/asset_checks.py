@@ -12,9 +12,8 @@ from claim_check.spec.limits import MIB
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, describe
 from claim_check_cdk.functions.handler_code import HandlerCode
-from claim_check_cdk.packaging import wheels
+from claim_check_cdk.packaging import likely_secrets, wheels
 from claim_check_cdk.packaging.bundling import Bundle
-from claim_check_cdk.packaging.likely_secrets import warning_about
 from claim_check_cdk.rules.asset_platform import check_platform
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.imports import check_imports
@@ -45,9 +44,9 @@ class AssetChecks:
         if self.code.has_only_library:
             return
         self._check_size()
-        for finding_id, problem in self._problems():
-            if problem:
-                report(self.owner, finding_id, problem)
+        self._warn_of_old_boto3()
+        self._warn_of_dependencies()
+        self._warn_of_secrets()
         check_final_template(self.function, self._check_imports)
 
     # --- The asset's files --------------------------------------------------------------------------------------------
@@ -67,15 +66,24 @@ class AssetChecks:
             raise InvalidSettingsError(describe(self.owner), [mistake])
         report(self.owner, "asset-size", str(mistake))
 
-    def _problems(self) -> Iterator[tuple[str, str | None]]:
+    def _warn_of_old_boto3(self) -> None:
         versions = wheels.versions_in(self.bundle.path)
         problems = [wheels.unsupported(name, versions[name]) for name in ("boto3", "botocore") if name in versions]
-        yield "boto3-version", next(filter(None, problems), None)
-        yield from (("dependencies", problem) for problem in self.bundle.warnings)
-        if self.code.has_own_modules:
-            yield "dependencies", self.bundle.runtime_warning
-        yield "likely-secret", warning_about(self.bundle.own_files)
-        yield "likely-secret", warning_about(self.bundle.member_files, source="their workspace member's sources")
+        problem = next(filter(None, problems), None)
+        if problem is not None:
+            report(self.owner, "boto3-version", problem)
+
+    def _warn_of_dependencies(self) -> None:
+        for problem in self.bundle.warnings:
+            report(self.owner, "dependencies", problem)
+        if self.code.has_own_modules and self.bundle.runtime_warning:
+            report(self.owner, "dependencies", self.bundle.runtime_warning)
+
+    def _warn_of_secrets(self) -> None:
+        in_code = likely_secrets.warning_about(self.bundle.own_files)
+        in_members = likely_secrets.warning_about(self.bundle.member_files, source="their workspace member's sources")
+        for warning in filter(None, (in_code, in_members)):
+            report(self.owner, "likely-secret", warning)
 
     # --- The final template -------------------------------------------------------------------------------------------
 
