@@ -1,4 +1,4 @@
-"""Runs a consumer process until it has drained a backlog of small messages, and measures it from outside."""
+"""Runs a consumer process until it has drained a backlog, and measures it from outside."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Run:
 
 
 def worker_variables(queue_url: str = QUEUE_URL) -> dict[str, str]:
-    """Return the environment variables of a worker with ten threads. All other settings keep their defaults."""
+    """Return the environment variables of a worker with default settings."""
     return ConsumerSettings.to_environment(
         consumer="bench",
         bucket="bench",
@@ -56,7 +56,6 @@ def worker_variables(queue_url: str = QUEUE_URL) -> dict[str, str]:
         dlq_url=queue_url.replace("bench", "bench-dlq"),
         inbox_table="inbox",
         inbox_ttl_seconds=86_400,
-        one_message=False,
     )
 
 
@@ -66,8 +65,10 @@ def latencies(slowdown: int) -> str:
     return f"SQS responds in {SQS_SECONDS * scale:g} ms and DynamoDB in {DYNAMODB_SECONDS * scale:g} ms"
 
 
-def work_off(stand: Stand, command: Sequence[str], messages: int, *, slowdown: int, queue_url: str = QUEUE_URL) -> Run:
-    """Run a consumer until it has deleted ``messages`` messages of 1 KiB. Its handler must call `note_message`.
+def work_off(
+    stand: Stand, command: Sequence[str], messages: int, *, slowdown: int, queue_url: str = QUEUE_URL, size: int = KIB
+) -> Run:
+    """Run a consumer until it has deleted ``messages`` inline messages. Its handler must call `note_message`.
 
     ``slowdown`` multiplies the SQS and DynamoDB latencies, so that they limit the rate instead of the CPU.
 
@@ -79,7 +80,7 @@ def work_off(stand: Stand, command: Sequence[str], messages: int, *, slowdown: i
         urllib3.connection_from_url(endpoint, maxsize=_SENDERS) as connections,
         tempfile.NamedTemporaryFile(dir=stand.folder) as log,
     ):
-        _fill(connections, messages)
+        _fill(connections, messages, size)
         environment = stand.bare_environment() | worker_variables(queue_url)
         environment |= {"AWS_ENDPOINT_URL": endpoint, cpu_log.VARIABLE: log.name}
         with subprocess.Popen(command, env=environment, cwd=child.ROOT, stdout=subprocess.DEVNULL) as process:  # noqa: S603 - runs this project's code
@@ -111,11 +112,11 @@ def _step(values: Sequence[float]) -> float:
     return (values[last] - values[first]) / (last - first)
 
 
-def _fill(connections: urllib3.HTTPConnectionPool, messages: int) -> None:
+def _fill(connections: urllib3.HTTPConnectionPool, messages: int, size: int) -> None:
     def send(start: int) -> None:
         names = map(str, range(start, min(messages, start + SQS_MAX_BATCH_ENTRIES)))
         entries = [
-            {"Id": name, "MessageBody": inline_record(name, KIB)["body"], "MessageGroupId": "g"} for name in names
+            {"Id": name, "MessageBody": inline_record(name, size)["body"], "MessageGroupId": "g"} for name in names
         ]
         _call(connections, "SendMessageBatch", Entries=entries)
 

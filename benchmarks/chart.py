@@ -26,12 +26,10 @@ _TIMES: Final = "\N{MULTIPLICATION SIGN}"
 
 
 def as_svg(topics: Mapping[Topic, Sequence[Row]]) -> str:
-    """Render the chart as SVG. Topics without a baseline are left out."""
+    """Render the chart as SVG."""
     body: list[str] = []
     y = _TOP
     for topic, rows in topics.items():
-        if not topic.theirs:
-            continue
         y += _HEADING
         body.append(_text(12, y - 7, topic.heading, 'font-weight="bold"'))
         for row in rows:

@@ -1,7 +1,6 @@
 """A fanferro consumer with a DynamoDB inbox. Like the worker, it makes two conditional writes per message.
 
-It runs in its own virtual environment. The optional argument is the number of pollers, which otherwise has fanferro's
-default.
+It runs in its own virtual environment. The argument is the number of pollers.
 """
 # mypy: ignore-errors
 # fanferro and aiobotocore aren't installed in the environment that runs mypy.
@@ -59,13 +58,13 @@ async def _handle(_body: dict) -> None:
     note_message()
 
 
-async def _consume(options: dict[str, int]) -> None:
+async def _consume(pollers: int) -> None:
     client = fanferro.Client(endpoint_url=os.environ["AWS_ENDPOINT_URL"], provisioning=fanferro.Provisioning.assume())
     queue = client.queue("bench", url=os.environ["CLAIM_CHECK_QUEUE_URL"])
     async with client, get_session().create_client("dynamodb") as dynamodb:
         inbox = DynamoDbInbox(dynamodb, os.environ["CLAIM_CHECK_INBOX_TABLE"])
-        await queue.consumer(_handle, middleware=[idempotent(inbox)], **options).run()
+        await queue.consumer(_handle, middleware=[idempotent(inbox)], pollers=pollers).run()
 
 
 if __name__ == "__main__":
-    asyncio.run(_consume({"pollers": int(sys.argv[1])} if sys.argv[1:] else {}))
+    asyncio.run(_consume(int(sys.argv[1])))

@@ -26,6 +26,8 @@ S3_SECONDS: Final = 0.050
 SQS_SECONDS: Final = 0.020
 DYNAMODB_SECONDS: Final = 0.005
 CONNECTION_BYTES_PER_SECOND: Final = 90e6
+FULL_TABLE: Final = "accounts"
+"""The table that has an item for every key. All other tables are empty."""
 
 _BURST: Final = 2**20
 _BINARY: Final = "binary/octet-stream"
@@ -33,7 +35,6 @@ _MULTIPART_RESULT: Final = b"<Result><UploadId>0</UploadId></Result>"
 """The response both to starting a multipart upload and to completing it."""
 
 _QUEUE: Final = FarQueue()
-_TABLE: Final[dict[str, Any]] = {"BatchGetItem": {"Responses": {}}}
 _HOST: Final = "127.0.0.1"
 _ROOT: Final = Path(__file__).resolve().parents[1]
 _STOP_SECONDS: Final = 5.0
@@ -73,7 +74,7 @@ class _Answers(socketserver.StreamRequestHandler):
                 _wait(self.sqs_seconds / 2)  # a call takes effect halfway, which matters to a long poll
                 self._answer_json(self.sqs_seconds / 2, _QUEUE.answer(action, json.loads(body)))
             else:
-                self._answer_json(self.other_seconds, _TABLE.get(action, {}))
+                self._answer_json(self.other_seconds, _table_answer(action, body))
 
     def _headers(self) -> Iterator[tuple[str, str]]:
         while line := self.rfile.readline().decode("latin-1").strip():
@@ -120,6 +121,12 @@ class _Answers(socketserver.StreamRequestHandler):
             self.request.sendall(body[start : start + _BURST])
 
 
+def _table_answer(action: str, body: bytes) -> dict[str, Any]:
+    if action == "GetItem" and (request := json.loads(body))["TableName"] == FULL_TABLE:
+        return {"Item": request["Key"] | {"balance": {"N": "100"}, "owner": {"S": "Amara Okafor"}}}
+    return {"Responses": {}} if action == "BatchGetItem" else {}
+
+
 def _head(content_type: str, length: int, content_range: str | None = None) -> bytes:
     status = f"206 Partial Content\r\nContent-Range: {content_range}" if content_range else "200 OK"
     headers = f"Content-Type: {content_type}\r\nContent-Length: {length}\r\n{_ETAG}\r\n{_Answers.metadata_headers}"
@@ -149,6 +156,7 @@ def far_services(
     content: int | Path = 0,
     *,
     metadata: Mapping[str, str] | None = None,
+    crc64: str | None = None,
     s3_seconds: float = S3_SECONDS,
     other_seconds: float = DYNAMODB_SECONDS,
     sqs_seconds: float | None = None,
@@ -159,6 +167,7 @@ def far_services(
     Args:
         content: The S3 object to serve, as a number of zero bytes or the absolute path of a file.
         metadata: The object's user-defined metadata.
+        crc64: The object's CRC-64/NVME, in base64.
         s3_seconds: The latency of S3.
         other_seconds: The latency of the other services.
         sqs_seconds: The latency of SQS. Defaults to ``other_seconds``.
@@ -169,6 +178,7 @@ def far_services(
     """
     latencies = (s3_seconds, other_seconds, other_seconds if sqs_seconds is None else sqs_seconds)
     headers = "".join(f"x-amz-meta-{name}: {value}\r\n" for name, value in (metadata or {}).items())
+    headers += f"x-amz-checksum-crc64nvme: {crc64}\r\n" if crc64 else ""
     process = subprocess.Popen(  # noqa: S603 - runs this project's code
         [sys.executable, "-m", "benchmarks.far_services", str(content), headers, *map(str, latencies), *(tls or ())],
         stdin=subprocess.PIPE,

@@ -6,8 +6,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+LIBRARY: Final = "This library"
+
 _EQUAL: Final = (0.9, 1.1)
-"""Ratios in this range are labeled about equal. Ratios of CPU time vary by about twice as much between runs."""
+"""Ratios in this range are labeled similar. Ratios of CPU time vary by about twice as much between runs."""
 
 
 class Section(StrEnum):
@@ -16,6 +18,7 @@ class Section(StrEnum):
     CONSUMING = "Consuming"
     PUBLISHING = "Publishing"
     LARGE_PAYLOADS = "Large payloads"
+    FEATURES = "Optional features"
     COST = "Cost"
 
 
@@ -24,51 +27,47 @@ class Unit(StrEnum):
 
     RATE = "{:,.0f}/s"
     SECONDS = "{:.2f} s"
-    MILLISECONDS = "{:.1f} ms"
+    MILLISECONDS = "{:,.1f} ms"
     MICROSECONDS = "{:.0f} µs"
     MEGABYTES = "{:.2f} MB"
-    MEBIBYTES = "{:.0f} MiB"
     USD = "{:.2f} USD"
-    COUNT = "{:.2f}"
 
 
 class Verdict(StrEnum):
-    """Whether this library's benchmark result is better than, worse than, or about equal to the baseline's result."""
+    """Whether this library's benchmark result is better than, worse than, or similar to the baseline's result."""
 
     BETTER = "better"
-    EQUAL = "about equal"
+    EQUAL = "similar"
     WORSE = "worse"
 
 
 @dataclass(frozen=True, slots=True)
 class Topic:
-    """A subheading with one table. `theirs` and `ours` are its column headers; `theirs` is empty without a baseline."""
+    """A subheading with one table. `theirs` and `ours` are its column headers."""
 
     section: Section
     heading: str
-    theirs: str = ""
-    ours: str = "This library"
+    theirs: str
+    ours: str = LIBRARY
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One table row on the benchmarks page: this library's result (`ours`), and the baseline's (`theirs`), if any."""
+    """One table row on the benchmarks page: this library's result (`ours`), and the baseline's (`theirs`)."""
 
     label: str
     unit: Unit
     ours: float
-    theirs: float | None = None
+    theirs: float
 
     @property
     def results(self) -> list[str]:
-        """This library's result and then the baseline's result, if there is one, each formatted with its unit."""
-        return [self.unit.value.format(side) for side in (self.ours, self.theirs) if side is not None]
+        """This library's result and then the baseline's result, each formatted with its unit."""
+        return [self.unit.value.format(side) for side in (self.ours, self.theirs)]
 
     @property
     def ratio(self) -> float:
         """This library's result divided by the baseline's result."""
-        if self.theirs is None:
-            raise ValueError(f"{self.label!r} has nothing to compare with")
         return self.ours / self.theirs
 
     @property
@@ -78,9 +77,9 @@ class Row:
 
     @property
     def verdict(self) -> Verdict:
-        """Whether this library's result is better than, worse than, or about equal to the baseline's result.
+        """Whether this library's result is better than, worse than, or similar to the baseline's result.
 
-        The results are about equal if `ratio`, rounded to two decimals as in docs/benchmarks.md, is from 0.9 to 1.1.
+        The results are similar if `ratio`, rounded to two decimals as in docs/benchmarks.md, is from 0.9 to 1.1.
         """
         if _EQUAL[0] <= round(self.ratio, 2) <= _EQUAL[1]:
             return Verdict.EQUAL

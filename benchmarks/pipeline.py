@@ -18,6 +18,7 @@ from claim_check.messages.envelope_codec import encode
 from claim_check.settings import ConsumerSettings, InlineMode, ProducerSettings
 from claim_check.spec.limits import GIB, KIB
 from claim_check.spec.object_keys import object_key
+from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -69,11 +70,22 @@ class Pipeline:
             clients.sqs.create_queue(QueueName=f"bench-{name}{suffix}")
         pipeline = cls.find(clients, name)
         clients.s3.create_bucket(Bucket=pipeline.bucket)
+        index: Any = {
+            "IndexName": OPEN_INDEX,
+            "KeySchema": [
+                {"AttributeName": OPEN_SHARD, "KeyType": "HASH"},
+                {"AttributeName": OPEN_SINCE, "KeyType": "RANGE"},
+            ],
+            "Projection": {"ProjectionType": "ALL"},
+        }
         for table in (pipeline.inbox, pipeline.effects):
             clients.dynamodb.create_table(
                 TableName=table,
                 KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
-                AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+                AttributeDefinitions=[
+                    {"AttributeName": name, "AttributeType": "S"} for name in ("pk", OPEN_SHARD, OPEN_SINCE)
+                ],
+                GlobalSecondaryIndexes=[index],
                 BillingMode="PAY_PER_REQUEST",
             )
         return pipeline
@@ -109,10 +121,10 @@ class Pipeline:
         *,
         payload_role: str | None = None,
         runtime: Runtime | None = None,
-        writes: bool = True,
+        threads: bool = False,
         visibility_seconds: int = 0,
     ) -> Consumer:
-        """Create a consumer with ten threads, whose handler streams each payload and writes one row.
+        """Create a consumer whose handler streams each payload and writes one row.
 
         To match a deployed consumer, which knows its queue's visibility timeout, pass
         ``visibility_seconds=VISIBILITY_SECONDS``.
@@ -128,7 +140,7 @@ class Pipeline:
             max_payload_bytes=MAX_PAYLOAD_BYTES,
             payload_role=payload_role,
             visibility_seconds=visibility_seconds,
-            one_message=False,
+            one_message=not threads,
         )
         effects = Table(self.effects, "pk")
 
@@ -137,8 +149,7 @@ class Pipeline:
             size = 0
             while piece := stream.read(_READ_BYTES):
                 size += len(piece)
-            if writes:
-                transaction.put(effects, {"pk": message.message_id, "size": size})
+            transaction.put(effects, {"pk": message.message_id, "size": size})
 
         return wiring.consumer(settings, handler=handle, clients=self.clients, runtime=runtime)
 

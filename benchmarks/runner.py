@@ -9,6 +9,7 @@ import os
 import platform
 import sys
 import time
+import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
@@ -16,13 +17,14 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
-from benchmarks import page
+from benchmarks import page, results
 from benchmarks.figure import BenchmarkError, Figure, how_notes
 from benchmarks.figures import (
+    commands,
     compression,
     contention,
     cost,
-    edit,
+    encoding,
     fanferro,
     function_sizes,
     growth,
@@ -30,8 +32,9 @@ from benchmarks.figures import (
     instructions,
     load_cost,
     loads,
+    orms,
     outbox,
-    partial_contention,
+    partner_file,
     peak_memory,
     peers,
     postgres,
@@ -43,6 +46,8 @@ from benchmarks.figures import (
     reconcile,
     request_counts,
     rows,
+    transactions,
+    uploads,
     worker,
 )
 from benchmarks.stand import Stand
@@ -56,12 +61,13 @@ GROUPS: Final[Mapping[str, Measure]] = {
     "fanferro": fanferro.measure,
     "postgres": postgres.measure,
     "contention": contention.measure,
-    "partial-contention": partial_contention.measure,
     "publish-file": publish_file.measure,
     "batch": publish_batch.measure,
     "publish-cpu": publish_cpu.measure,
+    "encoding": encoding.measure,
     "outbox": outbox.measure,
     "memory": peak_memory.measure,
+    "partner-file": partner_file.measure,
     "reading": reading.measure,
     "rows": rows.measure,
     "ranges": ranged_read.measure,
@@ -74,7 +80,10 @@ GROUPS: Final[Mapping[str, Measure]] = {
     "growth": growth.measure,
     "loads": loads.measure,
     "load-cost": load_cost.measure,
-    "edit": edit.measure,
+    "transactions": transactions.measure,
+    "orms": orms.measure,
+    "uploads": uploads.measure,
+    "commands": commands.measure,
 }
 
 PLAIN_WIDTH: Final = 140
@@ -91,12 +100,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
         arguments: The command-line arguments. Defaults to `sys.argv`.
 
     Returns:
-        The exit code: 1 if a regression check failed or something couldn't be measured or written, and otherwise 0.
+        The exit code: 1 if a regression check failed or something couldn't be measured, and otherwise 0.
     """
     chosen = _parse(arguments)
     names = [name for name in GROUPS if name in chosen.only] if chosen.only else list(GROUPS)
     began = time.monotonic()
-    figures = with_progress({name: GROUPS[name] for name in names})
+    conditions = results.conditions()
+    by_group = with_progress({name: GROUPS[name] for name in names})
+    figures = [figure for group in by_group.values() for figure in group]
     if chosen.json:
         print(json.dumps(as_document(figures), indent=2))
     else:
@@ -107,16 +118,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
             console.print(f"{number:>3}  {how}", markup=False, highlight=False)
         print(f"{summary(figures)} {time.monotonic() - began:.0f} s.")
     if chosen.page:
-        try:
-            page.write(figures)
-        except BenchmarkError as error:
-            print(error, file=sys.stderr)
-            return BROKEN
+        sources = {name: GROUPS[name].__module__.replace(".", "/") + ".py" for name in names}
+        new = {name: results.Result(sources[name], conditions, by_group[name]) for name in names}
+        page.write(results.update(new, GROUPS))
     return exit_code(figures)
 
 
-def with_progress(groups: Mapping[str, Measure]) -> list[Figure]:
-    """Run each group of benchmarks and return all the results, showing progress on standard error."""
+def with_progress(groups: Mapping[str, Measure]) -> dict[str, list[Figure]]:
+    """Run each group of benchmarks and return its results, showing progress on standard error."""
     columns = (
         SpinnerColumn(),
         TextColumn("{task.description}"),
@@ -134,12 +143,12 @@ def with_progress(groups: Mapping[str, Measure]) -> list[Figure]:
             if step and not console.is_terminal:
                 print(f"{name}: {step}", file=sys.stderr, flush=True)
 
-        figures: list[Figure] = []
+        figures: dict[str, list[Figure]] = {}
         with Stand(say) as stand:
             for name, measure in groups.items():
                 say("")
                 began = time.monotonic()
-                figures += measured(name, measure, stand)
+                figures[name] = list(measured(name, measure, stand))
                 console.print(f"{name}: took {time.monotonic() - began:.0f} s", highlight=False)
                 progress.advance(task)
     return figures
@@ -154,6 +163,8 @@ def measured(name: str, measure: Measure, stand: Stand) -> Iterator[Figure]:
             yield figure
     except BenchmarkError as error:
         yield Figure.unmeasured(name, str(error))
+    except Exception:  # noqa: BLE001 - the other groups must still be measured
+        yield Figure.unmeasured(name, traceback.format_exc())
     else:
         if count == 0:
             yield Figure.unmeasured(name, "The group has measured nothing.")
@@ -204,10 +215,9 @@ def summary(figures: Sequence[Figure]) -> str:
 
 def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description="Measure figures beside their limits.")
-    selection = parser.add_mutually_exclusive_group()
-    selection.add_argument(
+    parser.add_argument(
         "--only", action="append", choices=list(GROUPS), metavar="NAME", help=f"one group: {', '.join(GROUPS)}"
     )
-    selection.add_argument("--page", action="store_true", help="measure all groups, and write docs/benchmarks.md")
+    parser.add_argument("--page", action="store_true", help="replace these groups' results in docs/benchmarks.md")
     parser.add_argument("--json", action="store_true", help="print the figures as JSON")
     return parser.parse_args(arguments)

@@ -17,8 +17,6 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 _Sale = TypeVar("_Sale")
 
-COLUMNS: Final = "a string, an ISO date, a `Decimal`, an `int`, and a note"
-
 _EXAMPLES: Final = Path(__file__).resolve().parents[1] / "docs/examples"
 _FIRST_DAY: Final = datetime(2016, 1, 1, tzinfo=UTC)
 _DAYS: Final = 3650

@@ -16,12 +16,12 @@ from benchmarks.stand import Stand
 def main(arguments: Sequence[str] | None = None) -> int:
     """Print a line for the baseline and for each setting. Return 1 if a run stalled or dead-lettered a message."""
     parser = argparse.ArgumentParser(
-        prog="python -m benchmarks.contention", description="Compare a workload with the same one at concurrency 1."
+        prog="python -m benchmarks.contention", description="Compare a workload with the same one in one process."
     )
     parser.add_argument("workload", choices=list(WORKLOADS))
     parser.add_argument("settings", nargs="+", choices=[name for name in SETTINGS if name != BASELINE])
     length = parser.add_mutually_exclusive_group()
-    length.add_argument("--seconds", type=float, default=SECONDS, help="roughly how long concurrency 1 should take")
+    length.add_argument("--seconds", type=float, default=SECONDS, help="roughly how long one process should take")
     length.add_argument("--messages", type=int, help="the size of the backlog")
     parser.add_argument("--limit", type=float, default=STALLED_RATIO, help="the ratio at which a run is ended")
     chosen = parser.parse_args(arguments)

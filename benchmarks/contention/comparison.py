@@ -1,4 +1,4 @@
-"""Compares the time to drain a backlog with the time that the same consumer takes at concurrency 1."""
+"""Compares the time to drain a backlog with the time that one process takes, with one message per invocation."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
 SECONDS: Final = 15.0
-"""Roughly how long a backlog takes at concurrency 1."""
+"""Roughly how long a backlog takes in one process."""
 
 STALLED_RATIO: Final = 3.0
-"""A run is ended once it has taken this many times as long as concurrency 1."""
+"""A run is ended once it has taken this many times as long as one process."""
 
 _SPARE_SECONDS: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The results of one workload in one setting, and at concurrency 1."""
+    """The results of one workload in one setting, and in one process."""
 
     workload: str
     setting: str
@@ -33,7 +33,7 @@ class Comparison:
 
     @property
     def ratio(self) -> float:
-        """How many times as long the run took as concurrency 1. For a stalled run, it's a lower bound."""
+        """How many times as long the run took as one process. For a stalled run, it's a lower bound."""
         return self.result.seconds / self.baseline.seconds
 
     @property
@@ -50,7 +50,7 @@ class Comparison:
 def compare(
     stand: Stand, workload: str, settings: Iterable[str], *, messages: int, stalled_ratio: float = STALLED_RATIO
 ) -> Iterator[Comparison]:
-    """Drain the same backlog at concurrency 1, and then in each setting. Yield each run, starting with the baseline.
+    """Drain the same backlog in one process, and then in each setting. Yield each run, starting with the baseline.
 
     Raises:
         BenchmarkError: The baseline didn't process every message, a consumer crashed, or a final total is wrong.

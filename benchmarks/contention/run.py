@@ -12,7 +12,6 @@ from contextlib import ExitStack, closing, contextmanager
 from dataclasses import asdict, dataclass
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child, large_tables
@@ -34,16 +33,13 @@ POSTGRES_SECONDS: Final = 0.001
 DYNAMODB_SECONDS: Final = 0.010
 """Twice the usual latencies. Longer ones would flatter the ratios, because the delays after a conflict don't scale."""
 
-SOURCE_ROOTS: Final = ("lambda_src", "ops")
-
-BASELINE: Final = "one-at-a-time"
+BASELINE: Final = "one-message"
 SETTINGS: Final[Mapping[str, Setting]] = {
-    BASELINE: Setting(concurrency=1),
+    BASELINE: Setting(one_message=True),
     "lambda": Setting(),
     "four": Setting(processes=4),
     "worker": Setting(is_worker=True),
     "ten": Setting(processes=10),
-    "one-message": Setting(one_message=True),
     "one-message-ten": Setting(processes=10, one_message=True),
     "one-message-thirty": Setting(processes=30, one_message=True),
 }
@@ -76,22 +72,17 @@ class Result:
     deaths: int = 0
 
 
-def drain(
-    stand: Stand, workload: str, setting: str, *, messages: int, limit_seconds: float, checkout: Path = child.ROOT
-) -> Result:
+def drain(stand: Stand, workload: str, setting: str, *, messages: int, limit_seconds: float) -> Result:
     """Run consumers on a new backlog and empty tables, until the queue is empty or the time limit is reached.
-
-    The consumers run the code in the `SOURCE_ROOTS` of ``checkout``.
 
     Raises:
         BenchmarkError: A consumer crashed, or the final total is wrong.
     """
-    python_path = os.pathsep.join(str(checkout / root) for root in SOURCE_ROOTS)
     with ExitStack() as stack:
         url = stack.enter_context(_database(stand)) if WORKLOADS[workload].store == "PostgreSQL" else None
         fields = child.run(
             f"{__name__}:drain_here",
-            environment=stand.bare_environment() | {"PYTHONPATH": python_path},
+            environment=stand.bare_environment(),
             timeout=limit_seconds + 2 * START_SECONDS,
             workload=workload,
             setting=setting,

@@ -1,12 +1,14 @@
-"""Measures how much S3 storage ``compression="gzip"`` saves, and how much CPU time it costs."""
+"""Measures how much S3 storage ``compression="gzip"`` saves.
+
+`PayloadStore` writes 2 MB of compact JSON. The page shows generated orders with random UUIDs, times, addresses, and
+amounts. The other payload consists of operations and shapes from botocore's description of EC2's API.
+"""
 
 from __future__ import annotations
 
 import gzip
 import json
-import os
 import random
-import time
 import uuid
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
@@ -22,11 +24,9 @@ from claim_check.testing import InMemoryObjects
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
-    from claim_check.spec.wire_format import Compression
 
 LIMIT: Final = 0.2
 PAYLOAD_BYTES: Final = 2_000_000
-ROUNDS: Final = 7
 
 _BUCKET: Final = "bench"
 _TOPIC: Final = Topic(Section.COST, "Compressed vs. uncompressed JSON", "Uncompressed", ours="With gzip")
@@ -35,50 +35,19 @@ _WORDS: Final = ("steel", "oak", "cable", "lamp", "shelf", "filter", "blue", "co
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Store and read each payload with and without compression."""
+    """Store each payload with compression."""
     stand.say("compressing payloads")
-    orders = _orders()
-    for name, content, what in (
-        ("2 MB of JSON orders", orders, "generated orders with random UUIDs, times, addresses, and amounts"),
-        ("2 MB of JSON documents", _documents(), "operations and shapes from the description of EC2's API in botocore"),
-    ):
-        how = f"`PayloadStore` writes the object, and compresses it with `isal`. The payload is compact JSON: {what}."
+    how = "The payload consists of generated orders."
+    for name, content in {"orders": _orders(), "documents": _documents()}.items():
         row = Row("Size in S3", Unit.MEGABYTES, _stored_bytes(content) / 1e6, len(content) / 1e6)
-        figure = Figure.at_most(f"bytes in S3 with gzip : {name}", round(row.ratio, 3), LIMIT, unit="x", how=how)
-        yield figure.on_page(_TOPIC, row) if content is orders else figure
-    how = f"CPU with gzip less CPU without, on a store in memory; the least of {ROUNDS} rounds."
-    put, read = _added_milliseconds(orders)
-    yield Figure.noted("CPU that compression adds to publishing 2 MB of JSON", put, unit="ms", how=how)
-    yield Figure.noted("CPU that compression adds to reading 2 MB of JSON", read, unit="ms", how=how)
-    put, _ = _added_milliseconds(os.urandom(PAYLOAD_BYTES))
-    yield Figure.noted("CPU that compression adds to publishing 2 MB that do not shrink", put, unit="ms", how=how)
+        figure = Figure.at_most(f"bytes in S3 with gzip : JSON {name}", round(row.ratio, 3), LIMIT, unit="x", how=how)
+        yield figure.on_page(_TOPIC, row) if name == "orders" else figure
 
 
 def _stored_bytes(content: bytes) -> int:
     objects = InMemoryObjects()
     claim = PayloadStore(_BUCKET, objects=objects, compression="gzip").put(content)
     return len(objects.content(_BUCKET, claim.key) or content)
-
-
-def _added_milliseconds(content: bytes) -> tuple[float, float]:
-    """Return the CPU milliseconds that compression adds to storing ``content``, and to reading it."""
-    plain = [_seconds(content, None) for _ in range(ROUNDS)]
-    compressed = [_seconds(content, "gzip") for _ in range(ROUNDS)]
-
-    def added(step: int) -> float:
-        return round(1000 * (min(seconds[step] for seconds in compressed) - min(seconds[step] for seconds in plain)), 1)
-
-    return added(0), added(1)
-
-
-def _seconds(content: bytes, compression: Compression | None) -> tuple[float, float]:
-    store = PayloadStore(_BUCKET, objects=InMemoryObjects(), compression=compression)
-    began = time.process_time()
-    claim = store.put(content)
-    written = time.process_time()
-    with store.open(claim) as stream:
-        stream.read()
-    return written - began, time.process_time() - written
 
 
 def _array(items: Iterator[Any]) -> bytes:

@@ -1,4 +1,9 @@
-"""Compares the inbox's DynamoDB cost with Powertools' idempotency utility, based on the items that each writes."""
+"""Compares the inbox's DynamoDB cost with Powertools' idempotency utility, based on the items that each writes.
+
+Each side handles 30 inline JSON orders of 1 kB with random values, one per invocation and under steady load, with a
+handler that writes nothing. The prices cover writes, and storage with backups for the default retention. By default,
+the inbox keeps each message so that you can rerun it.
+"""
 
 from __future__ import annotations
 
@@ -33,10 +38,7 @@ MESSAGES: Final = 30
 _WORKLOAD: Final = f"{MESSAGES} JSON orders with random values, and a handler that writes nothing"
 _TOPIC: Final = Topic(Section.COST, "The DynamoDB inbox vs. Powertools", "Powertools")
 _PRICE_METHOD: Final = (
-    f"The prices cover DynamoDB only: writes, plus {RETENTION_DAYS} days of storage with backups. They're calculated "
-    f"from the items that each side writes under steady load for {MESSAGES} inline JSON orders of 1 kB with random "
-    "values, with a handler that writes nothing. By default, the inbox keeps each message so that you can rerun it; "
-    "`keep_messages=False` turns that off."
+    "DynamoDB's writes and storage for messages of 1 kB. By default, the inbox keeps them for reruns."
 )
 
 
@@ -52,7 +54,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
         how = f"{_WORKLOAD}, under steady load: {units[case]:g} : {units['Powertools']:g} write units for each"
         ratio = round(units[case] / units["Powertools"], 2)
         yield Figure.at_most(f"inbox write units, {name} : Powertools", ratio, 1.3, unit="x", how=how)
-        label = "Cost per million messages" if case == "1 kB" else "Cost per million, with `keep_messages=False`"
+        label = "A million messages" if case == "1 kB" else "With `keep_messages=False`"
         row = Row(label, Unit.USD, usd[case], usd["Powertools"])
         title = f"inbox cost with storage, {name} : Powertools"
         figure = Figure.at_most(title, round(row.ratio, 2), 1.3, unit="x", how=_PRICE_METHOD)
@@ -98,7 +100,6 @@ def ours(size: int, *, keep_messages: bool = True, steady: bool = True) -> tuple
         inbox_ttl_seconds=RETENTION_DAYS * DAY_SECONDS,
         handler="",
         keep_messages=keep_messages,
-        one_message=False,
     )
     later = 0
     runtime = Runtime(now=lambda: time.time() + later)
@@ -107,7 +108,8 @@ def ours(size: int, *, keep_messages: bool = True, steady: bool = True) -> tuple
         handle(consumer, _records(pipeline, size, 1))
         later += STEADY_SECONDS // 3
     counter = WriteUnits(clients.dynamodb, reader=clients.session.client("dynamodb"))
-    handle(consumer, _records(pipeline, size, MESSAGES))
+    for record in _records(pipeline, size, MESSAGES):
+        handle(consumer, [record])
     return counter.take() / MESSAGES, counter.average_bytes(pipeline.inbox)
 
 

@@ -1,4 +1,9 @@
-"""Compares the worker with fanferro, an SQS library whose core is written in Rust. It needs Python 3.12 or newer."""
+"""Compares a worker on ten threads with fanferro, an SQS library whose core is written in Rust.
+
+Both sides drain a backlog of 1 KiB messages, ten at a time, with three pollers. SQS responds in 80 ms and DynamoDB in
+20 ms. fanferro is given a DynamoDB inbox built on aiobotocore, so both make two conditional writes per message. It
+needs Python 3.12 or newer.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from benchmarks import child
-from benchmarks.backlog import WORKER, latencies, work_off
+from benchmarks.backlog import WORKER, work_off
 from benchmarks.figure import Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 
@@ -30,21 +35,14 @@ def measure(stand: Stand) -> Iterator[Figure]:
     """Benchmark this library's worker against the fanferro SQS library, on message rate and CPU time per message."""
     consumer = [install(stand), "-m", "benchmarks.fanferro_consumer"]
     stand.say("the worker and fanferro")
-    ours = work_off(stand, WORKER, MESSAGES, slowdown=SLOWDOWN)
-    theirs = work_off(stand, consumer, MESSAGES, slowdown=SLOWDOWN)
-    tuned = work_off(stand, [*consumer, str(POLLERS)], MESSAGES, slowdown=SLOWDOWN)
-    how = (
-        "fanferro is an SQS consumer library for Python whose core is written in Rust. "
-        f"Both sides drain a backlog of 1 KiB messages, ten at a time; {latencies(SLOWDOWN)}. fanferro {VERSION} is "
-        "given a DynamoDB inbox built on aiobotocore, so both make two conditional writes per message. This library "
-        "runs with `--concurrency 10` in every row, and otherwise with its default settings."
-    )
+    ours = work_off(stand, [*WORKER, "--concurrency", "10"], MESSAGES, slowdown=SLOWDOWN)
+    theirs = work_off(stand, [*consumer, str(POLLERS)], MESSAGES, slowdown=SLOWDOWN)
+    how = f"fanferro {VERSION} has a core in Rust. Both sides handle ten messages at a time, with a DynamoDB inbox."
     topic = Topic(Section.CONSUMING, "A worker vs. fanferro", "fanferro")
     peer = "fanferro with a DynamoDB inbox"
-    rate = Row("Messages per second, fanferro with its defaults", Unit.RATE, ours.rate, theirs.rate)
-    tuned_rate = Row(f"Messages per second, fanferro with {POLLERS} pollers", Unit.RATE, ours.rate, tuned.rate)
+    rate = Row("Messages per second", Unit.RATE, ours.rate, theirs.rate)
     name = f"messages/s of a worker : {peer}, both ten at a time"
-    yield Figure.at_least(name, round(rate.ratio, 2), 0.9, unit="x", how=how).on_page(topic, rate, tuned_rate)
+    yield Figure.at_least(name, round(rate.ratio, 2), 0.9, unit="x", how=how).on_page(topic, rate)
     cpu = Row("CPU time per message", Unit.MILLISECONDS, ours.cpu_seconds * 1000, theirs.cpu_seconds * 1000)
     name = f"CPU for a message in a worker : {peer}"
     yield Figure.at_most(name, round(cpu.ratio, 2), 1, unit="x", how=how).on_page(topic, cpu)

@@ -1,4 +1,17 @@
-"""Compares the Lambda consumer's two modes with Powertools, on the share of a core that a function's memory buys."""
+"""Compares the Lambda consumer with Powertools, on the share of a core that a function's memory buys.
+
+`peers` defines both sides. A small message holds 1 KiB of JSON. The other payloads are in S3, which responds in 50 ms
+and transfers 90 MB/s on each connection. For JSON, the handler parses an order and adds up its items. A file is saved
+to disk, with `message.download()` or with boto3's `download_fileobj`. Both sides connect over TLS, and check the
+SHA-256 of each payload in S3. With gzip, this library downloads and decompresses a CSV file, while the other side
+downloads the original. Each side runs in its own process, and each result is the median of alternating rounds.
+
+Lambda gives a function one core at 1,769 MiB, and 0.29 of one at the default of 512 MiB. To imitate that, `cpu_share`
+stops each side whenever it has used its share of a 20 ms period. The stand-ins aren't limited.
+
+On a FIFO queue, this library also shortens each message's visibility timeout, so that a crash doesn't block its group
+for long. It does the same once for a batch of ten on threads, which Powertools processes one at a time.
+"""
 
 from __future__ import annotations
 
@@ -13,8 +26,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child, cpu_share
 from benchmarks.certificates import make_certificate
-from benchmarks.cpu_share import FULL_CORE_MIB, PERIOD_SECONDS
-from benchmarks.far_services import CONNECTION_BYTES_PER_SECOND, S3_SECONDS, SQS_SECONDS, far_services
+from benchmarks.cpu_share import FULL_CORE_MIB
+from benchmarks.far_services import SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures import peers
 from benchmarks.orders import order_json
@@ -44,12 +57,13 @@ _MB: Final = 1_000_000
 _DEFAULT_SHARE: Final = DEFAULT_MEMORY_MIB / FULL_CORE_MIB
 _ONE_MESSAGE: Final = Topic(Section.CONSUMING, "One message per invocation vs. Powertools", "Powertools")
 _THREADS: Final = Topic(Section.CONSUMING, "Ten messages on threads vs. Powertools", "Powertools")
-_THREADS_METHOD: Final = (
-    "This is the mode with `batch_size=10`. The handler and the CPU limits are the same as "
-    "above, but each round is one invocation with ten messages, which Powertools processes one at a time. Threads "
-    "overlap only the waiting, so they gain less on a small function. This library's time includes one call to shorten "
-    "the visibility timeout, which a quick batch of new messages skips. The payloads of 2 MB get a single round."
-)
+_HOW: Final = {
+    _ONE_MESSAGE: (
+        "This is the default. The times include waiting for AWS, on the share of a core that the memory size buys. "
+        "Both sides skip duplicates, verify the payload, and write one item."
+    ),
+    _THREADS: "[Threads](guides/threads.md) are an opt-in. They overlap only waiting, so small functions gain less.",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +72,7 @@ class Case:
 
     messages: str
     memory_mib: int = DEFAULT_MEMORY_MIB
-    one_message: bool = False
+    one_message: bool = True
     megabytes: int = 0
     """The size of each payload in S3, or 0 for inline payloads."""
     has_files: bool = False
@@ -67,7 +81,6 @@ class Case:
     rounds: int = ROUNDS
     fifo: bool = False
     goal: float | None = None
-    on_page: bool = True
 
     def variables(self) -> dict[str, str]:
         """Return the environment variables of such a function."""
@@ -81,41 +94,31 @@ class Case:
 
 
 def _json(megabytes: int, memory_mib: int, *, rounds: int) -> Case:
-    return Case(f"{megabytes} MB of JSON", memory_mib, one_message=True, megabytes=megabytes, rounds=rounds, goal=1.0)
+    return Case(f"{megabytes} MB of JSON", memory_mib, megabytes=megabytes, rounds=rounds, goal=1.0)
 
 
 def _file(megabytes: int, memory_mib: int, *, goal: float, rounds: int = 3) -> Case:
-    messages = f"a file of {megabytes} MB"
-    return Case(messages, memory_mib, one_message=True, megabytes=megabytes, has_files=True, rounds=rounds, goal=goal)
+    messages = f"a {megabytes} MB file"
+    return Case(messages, memory_mib, megabytes=megabytes, has_files=True, rounds=rounds, goal=goal)
 
 
 def _gzip_file(megabytes: int, memory_mib: int, *, goal: float) -> Case:
-    plain = _file(megabytes, memory_mib, goal=goal, rounds=5)
+    plain = _file(megabytes, memory_mib, goal=goal)
     return replace(plain, messages=f"{plain.messages} with gzip", is_gzip=True)
 
 
-_FIFO: Final = Case("one small message of a FIFO group", one_message=True, fifo=True)
 CASES: Final = (
+    Case("a small message", goal=1.1),
+    Case("a small FIFO message", fifo=True),
     _json(2, DEFAULT_MEMORY_MIB, rounds=9),
-    _json(2, FULL_CORE_MIB, rounds=9),
-    _json(20, DEFAULT_MEMORY_MIB, rounds=9),
-    _json(20, FULL_CORE_MIB, rounds=5),
+    _json(20, DEFAULT_MEMORY_MIB, rounds=5),
     _file(5, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
-    replace(_file(5, FULL_CORE_MIB, goal=0.75, rounds=5), on_page=False),
-    _file(30, DEFAULT_MEMORY_MIB, goal=0.8),
-    _file(30, FULL_CORE_MIB, goal=1.0, rounds=5),
-    replace(_file(60, DEFAULT_MEMORY_MIB, goal=0.7), on_page=False),
-    _file(60, FULL_CORE_MIB, goal=1.0),
-    _file(100, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
-    _file(100, FULL_CORE_MIB, goal=0.85, rounds=5),
+    _file(100, DEFAULT_MEMORY_MIB, goal=0.75),
+    _file(100, FULL_CORE_MIB, goal=0.85),
     _gzip_file(100, DEFAULT_MEMORY_MIB, goal=0.6),
-    _gzip_file(100, FULL_CORE_MIB, goal=1.1),
-    Case("one small message", one_message=True, goal=1.1),
-    Case("one small message", FULL_CORE_MIB, one_message=True, goal=1.1),
-    _FIFO,
-    Case("ten small messages"),
-    Case("ten small messages", FULL_CORE_MIB),
-    Case("ten JSON payloads of 2 MB", megabytes=2, rounds=1, goal=1.0),
+    Case("ten small messages", one_message=False),
+    Case("ten small messages", FULL_CORE_MIB, one_message=False),
+    Case("ten payloads of 2 MB", one_message=False, megabytes=2, rounds=1, goal=1.0),
 )
 
 
@@ -136,16 +139,14 @@ def measure(stand: Stand) -> Iterator[Figure]:
     how = "A value well below 1 means that the machine is too busy for this group."
     yield Figure.at_most(name, round(share / _DEFAULT_SHARE, 2), 1.15, unit="x", how=how)
 
-    rows = dict(_rows(stand, environment))
-    methods = {_ONE_MESSAGE: _one_message_method(share, rows[_FIFO]), _THREADS: _THREADS_METHOD}
-    for case, row in rows.items():
+    for case, row in _rows(stand, environment):
         topic = _ONE_MESSAGE if case.one_message else _THREADS
         name = f"time of {case.messages} at {case.memory_mib:,} MiB : Powertools"
         if case.goal is None:
-            figure = Figure.noted(name, round(row.ratio, 2), unit="x", how=methods[topic])
+            figure = Figure.noted(name, round(row.ratio, 2), unit="x", how=_HOW[topic])
         else:
-            figure = Figure.at_most(name, round(row.ratio, 2), case.goal, unit="x", how=methods[topic])
-        yield figure.on_page(topic, row) if case.on_page else figure.as_goal()
+            figure = Figure.at_most(name, round(row.ratio, 2), case.goal, unit="x", how=_HOW[topic])
+        yield figure.on_page(topic, row)
 
 
 def _rows(stand: Stand, environment: dict[str, str]) -> Iterator[tuple[Case, Row]]:
@@ -159,7 +160,7 @@ def _rows(stand: Stand, environment: dict[str, str]) -> Iterator[tuple[Case, Row
             yield Side(f"{__name__}:consumer", variables, asdict(case) | {"is_ours": is_ours, "sha256": stored.sha256})
 
     for case in CASES:
-        label = f"Time for {case.messages}, at {case.memory_mib:,} MiB"
+        label = f"{case.messages[0].upper()}{case.messages[1:]}, {case.memory_mib:,} MiB"
         stand.say(label)
         our_object, their_object = _objects(stand.folder, case)
         with side(case, our_object, is_ours=True) as our_side, side(case, their_object, is_ours=False) as their_side:
@@ -202,30 +203,6 @@ def _compressed(path: Path) -> _Object:
             file.write(body.read_at(file.tell(), CHUNK_BYTES))
     metadata = {METADATA_COMPRESSION: "gzip", METADATA_UNCOMPRESSED_LENGTH: str(size), METADATA_SHA256: source.sha256}
     return _Object(target, source.sha256, metadata)
-
-
-def _one_message_method(busy_share: float, fifo: Row) -> str:
-    fifo_rate = 1 / (fifo.ours / 1000 + SQS_SECONDS)
-    return (
-        "This is the [default mode](guides/threads.md#one-message-or-threads). "
-        "The other side uses the batch and idempotency utilities of Powertools for AWS Lambda, also "
-        "with a batch size of 1. A small message holds 1 KiB of JSON. The other payloads are in S3, which responds in "
-        f"{S3_SECONDS * 1000:g} ms and transfers {CONNECTION_BYTES_PER_SECOND / 1e6:g} MB/s on each connection. For "
-        "JSON, the handler parses an order and adds up its items. A file is saved to disk, with `message.download()` "
-        "or with boto3's `download_fileobj`. Both sides connect over TLS, and check the SHA-256 of each payload in S3. "
-        "Payloads are uncompressed, except in the rows with gzip, which new projects also turn on. There, this library "
-        "downloads and decompresses a CSV file, while the other side downloads the original. "
-        f"Each side runs in its own process. Each result is the median of {ROUNDS} alternating rounds, or of as few as "
-        f"{min(case.rounds for case in CASES if case.one_message)} for payloads in S3. A round is one invocation, or "
-        f"the mean of {INVOCATIONS} for a small message.\n\n"
-        f"Lambda gives a function one core at {FULL_CORE_MIB:,} MiB, and {_DEFAULT_SHARE:.2f} of one at the "
-        f"constructs' default of {DEFAULT_MEMORY_MIB} MiB. To imitate that, each side is stopped whenever it has used "
-        f"its share of a {PERIOD_SECONDS * 1000:g} ms period. The period is an assumption. Under the default's limit, "
-        f"a busy loop got {busy_share:.2f} of a core. The stand-ins aren't limited.\n\n"
-        "On a FIFO queue, this library also shortens each message's visibility timeout, so that a crash doesn't block "
-        f"its group for long. If SQS takes {SQS_SECONDS * 1000:g} ms to delete a message and deliver the next, one "
-        f"group gets at most {fifo_rate:.0f} messages a second in this mode, before Lambda's own overhead."
-    )
 
 
 @contextmanager

@@ -72,7 +72,7 @@ def main() -> None:
         update_item=lambda **_: {},
         transact_write_items=lambda **_: {},
     )
-    clients: Any = SimpleNamespace(s3=client, sqs=client, client=lambda _: client)
+    clients: Any = SimpleNamespace(s3=client, sqs=client, dynamodb=client, client=lambda _: client)
     pipeline = Pipeline(clients, "counted", "queue", "dlq")
     producer = pipeline.producer()
     consumer = pipeline.consumer()

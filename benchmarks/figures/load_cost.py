@@ -1,4 +1,8 @@
-"""Measures the DynamoDB write units of the guide's example handler while it loads ten files at once."""
+"""Measures the DynamoDB write units of the guide's example handler while it loads ten files at once.
+
+Each file has 5,000 rows, and threads stand in for ten functions. The stand-in for DynamoDB responds in 5 ms, cancels
+overlapping transactions, and still bills them. The results include the inbox row and its index.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks.far_services import DYNAMODB_SECONDS
 from benchmarks.figure import BenchmarkError, Figure
-from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.sales import example
 from claim_check import Event, Unavailable
 from claim_check.consume.batch import Consumer
@@ -81,18 +84,10 @@ def measure(stand: Stand) -> Iterator[Figure]:
     own, shared = map(_load, handlers())
     if not shared.canceled:
         raise BenchmarkError("the stand-in canceled no transaction, although all files share one total")
-    how = (
-        f"The handler from the [guide to large loads](guides/large-loads.md) loads {FILES} files of {ROWS:,} rows at "
-        f"once. The stand-in for DynamoDB responds in {DYNAMODB_SECONDS * 1000:g} ms, cancels overlapping "
-        "transactions, and still bills them. The results include the inbox row and its index."
-    )
-    units = round(own.units / (FILES * ROWS), 2)
-    figure = Figure.at_most("writes for each row of the guide's load", units, 2.2, unit="units", how=how)
-    yield figure.on_page(
-        Topic(Section.COST, "Loading rows into DynamoDB"),
-        Row("Write units per row, with a running total for each file", Unit.COUNT, units),
-        Row("Write units per row, with one total shared by all files", Unit.COUNT, shared.units / (FILES * ROWS)),
-    )
+    how = f"The guide's handler loads {FILES} files at once, and keeps a total for each file or one for all."
+    for total, inbox in {"its own total": own, "a shared total": shared}.items():
+        units = round(inbox.units / (FILES * ROWS), 2)
+        yield Figure.at_most(f"writes for each row of a load with {total}", units, 2.2, unit="units", how=how)
 
 
 def handlers() -> tuple[Handler, Handler]:

@@ -1,4 +1,13 @@
-"""Measures the memory use and speed of `tx.load` on a CSV file, and the guide's two ways to skip bad rows."""
+"""Measures the memory use and speed of `tx.load` on a CSV file, and the guide's two ways to skip bad rows.
+
+This library runs the handlers from the guide to large loads. The plain loops read the file from S3 with
+`csv.DictReader` and convert the cells by hand. For DynamoDB, the loop sends 99 rows and their total in each
+transaction. For PostgreSQL, both sides ``COPY`` into a table with a primary key, on a real server 0.5 ms away, and the
+loop commits 5,000 rows at a time. Each result is the best of alternating rounds.
+
+Both handlers that skip bad rows must store the same rows. One halves a failed ``COPY`` and records its rejects, and the
+other takes a savepoint for each row. The bad rows are evenly spaced and repeat a key, so only the server can find them.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +52,7 @@ if TYPE_CHECKING:
     from claim_check.consume.processor import Handler
     from claim_check.dynamodb.transaction import Transaction
 
-ROUNDS: Final = 5
+ROUNDS: Final = 3
 DYNAMODB_ROWS: Final = 10_000
 POSTGRES_ROWS: Final = 100_000
 COPY_ROWS: Final = 5000
@@ -53,29 +62,16 @@ ROWS_PER_WRITE: Final = 10
 
 PUTS_PER_TRANSACTION: Final = 99
 
-PAYMENT_ROWS: Final = 20_000
+PAYMENT_ROWS: Final = 10_000
 PAYMENT_ROUNDS: Final = 2
 
 _BUCKET: Final = SETTINGS["CLAIM_CHECK_BUCKET"]
 _ORDERS: Final = Table("orders", "id")
 _COPY: Final = "COPY sale (tenant, id, sold_on, price, quantity, note) FROM STDIN"
 _TOPIC: Final = Topic(Section.LARGE_PAYLOADS, "`tx.load` vs. a plain loop", "Plain loop")
-_METHOD: Final = (
-    "This library runs the handlers from the [guide to large loads](guides/large-loads.md), which verify and validate "
-    "the file, and can resume. The plain loops read it from S3 with `csv.DictReader` and convert the cells by hand. "
-    f"Each result is the best of {ROUNDS} alternating rounds. For DynamoDB, the file has {DYNAMODB_ROWS:,} rows, the "
-    f"boto3 loop sends {PUTS_PER_TRANSACTION} rows and their total per `TransactWriteItems` call, and DynamoDB "
-    f"responds in {DYNAMODB_SECONDS * 1000:g} ms. For PostgreSQL, the file has {POSTGRES_ROWS:,} rows, each with "
-    f"{sales.COLUMNS}. Both sides `COPY` them with psycopg into a table with a primary key, on a real server "
-    f"{DATABASE_SECONDS * 1000:g} ms away, and the plain loop commits {COPY_ROWS:,} rows at a time."
-)
+_METHOD: Final = "Rows per second. Only `tx.load` verifies and validates the file, and can resume."
 _SKIPPING_TOPIC: Final = Topic(Section.LARGE_PAYLOADS, "Skipping bad rows in a load", "Savepoints", ours="`COPY`")
-_SKIPPING_METHOD: Final = (
-    "Both sides run a handler from [Skip a bad item](guides/large-loads.md#skip-a-bad-item) on the same "
-    f"{PAYMENT_ROWS:,} rows, and must store the same ones. One halves a failed `COPY` and records its rejects, and the "
-    "other takes a savepoint for each row. The bad rows are evenly spaced and repeat a key, so only the server can "
-    f"find them. PostgreSQL runs on the same machine. Each result is the best of {PAYMENT_ROUNDS} alternating rounds."
-)
+_SKIPPING_METHOD: Final = "Rows per second for the two handlers in the [guide](guides/large-loads.md)."
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
@@ -118,7 +114,7 @@ def _skipping(stand: Stand) -> Iterator[Figure]:
         lines = (f"p-{key:07},{cents}\n" for cents, key in enumerate(ids))
         path.write_text("id,cents\n" + "".join(lines), encoding="utf-8")
         bulk, savepoints = _run(stand, "skipping_seconds", path, url=url)
-        row = Row(f"Rows per second with {label}", Unit.RATE, PAYMENT_ROWS / bulk, PAYMENT_ROWS / savepoints)
+        row = Row(f"With {label}", Unit.RATE, PAYMENT_ROWS / bulk, PAYMENT_ROWS / savepoints)
         name = f"rows/s of `COPY` : savepoints, {label}"
         figure = Figure.at_least(name, round(row.ratio, 2), goal, unit="x", how=_SKIPPING_METHOD)
         yield figure.on_page(_SKIPPING_TOPIC, row)
@@ -140,7 +136,7 @@ def _run(stand: Stand, function: str, path: Path, *, delay: float = DYNAMODB_SEC
 
 
 def _rate(store: str, rows: int, seconds: list[float], *, goal: float) -> Figure:
-    row = Row(f"Rows loaded per second into {store}", Unit.RATE, rows / seconds[0], rows / seconds[1])
+    row = Row(f"Into {store}", Unit.RATE, rows / seconds[0], rows / seconds[1])
     name = f"rows/s of `tx.load` into {store} : a plain loop"
     return Figure.at_least(name, round(row.ratio, 2), goal, unit="x", how=_METHOD).on_page(_TOPIC, row)
 

@@ -15,7 +15,6 @@ from benchmarks import child, large_tables
 from benchmarks.far_database import FarDatabase
 from benchmarks.far_services import far_services
 from benchmarks.figure import BenchmarkError, Figure
-from benchmarks.page_rows import Row, Section, Topic, Unit
 from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
@@ -62,14 +61,10 @@ def measure(stand: Stand) -> Iterator[Figure]:
         ratio = round(rates[kind] / rates["loop"], 1)
         name = f"events/s of the outbox relay with PostgreSQL, {kind} : one call at a time"
         yield Figure.at_least(name, ratio, 4, unit="x", how=how).as_goal()
-    how = (
-        f"The relay sends one DynamoDB stream batch of {BATCH} events. The baseline makes the same requests one after "
-        f"another. Both sides see {STRETCH} times the usual latencies."
-    )
-    topic = Topic(Section.PUBLISHING, "The outbox relay vs. sequential calls", "Sequential calls")
-    row = Row("Events per second", Unit.RATE, rates["DynamoDB"], rates["DynamoDB in turn"])
+    how = f"One stream batch of {BATCH} events, beside the same requests one after another. {latencies}"
     name = "events/s of the outbox relay with DynamoDB : one call at a time"
-    yield Figure.at_least(name, round(row.ratio, 1), 4, unit="x", how=how).on_page(topic, row)
+    ratio = round(rates["DynamoDB"] / rates["DynamoDB in turn"], 1)
+    yield Figure.at_least(name, ratio, 4, unit="x", how=how).as_goal()
 
     with far_services(other_seconds=0) as endpoint:
         environment["AWS_ENDPOINT_URL"] = endpoint

@@ -1,4 +1,8 @@
-"""Measures memory and CPU time for the largest payload that a default pipeline accepts, compared with boto3."""
+"""Measures memory and CPU time for the largest payload that a default pipeline accepts, compared with boto3.
+
+Both sides upload the file in parts and download it in ranges, over TLS to a real S3 server, and compute its SHA-256 in
+each direction. The boto3 side uses `upload_file` and `download_fileobj`.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +19,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import boto3
 
-from benchmarks import child
+from benchmarks import child, pairs
 from benchmarks.figure import BenchmarkError, Figure
-from benchmarks.page_rows import Row, Section, Topic, Unit
+from benchmarks.page_rows import Section, Topic
 from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, event, handle
 from claim_check.aws.session import shared
 from claim_check.spec.limits import DEFAULT_MAX_PAYLOAD_BYTES, MIB
@@ -30,6 +34,9 @@ LARGE_BYTES: Final = DEFAULT_MAX_PAYLOAD_BYTES
 PUBLISH_LIMIT_MIB: Final = 4.0
 READ_LIMIT_MIB: Final = 128.0
 """Twice a default consumer's read-ahead budget, because its threads hold on to some of the memory that they free."""
+
+FILES: Final = Topic(Section.LARGE_PAYLOADS, "Files vs. boto3", "boto3")
+FILES_HOW: Final = "CPU time. Both sides connect over TLS, and verify the file's checksum."
 
 _NAME: Final = "memory"
 _SIZE: Final = f"{LARGE_BYTES // MIB} MiB"
@@ -56,19 +63,8 @@ def measure(stand: Stand) -> Iterator[Figure]:
     how = "peak resident memory of a new process, less its peak after 1 MiB; default settings, a real S3 server, TLS"
     for verb, step, limit in (("publishing", "publish", PUBLISH_LIMIT_MIB), ("streaming", "consume", READ_LIMIT_MIB)):
         yield Figure.at_most(f"memory added by {verb} {_SIZE}", round(added[step], 1), limit, unit="MiB", how=how)
-    how = (
-        "Both sides upload the file in parts and download it in ranges, over TLS to a real S3 server, and compute its "
-        "SHA-256 in each direction. The boto3 side uses `upload_file` and `download_fileobj`. Publishing takes "
-        f"{cpu['publish']:.1f} s of CPU time (boto3: {cpu['upload']:.1f} s), and reading takes {cpu['consume']:.1f} s "
-        f"(boto3: {cpu['download']:.1f} s). Compared with a 1 MiB file, peak memory grows by {added['publish']:.0f} "
-        f"MiB when publishing (boto3: {added['upload']:.0f} MiB) and by {added['consume']:.0f} MiB when reading "
-        f"(boto3: {added['download']:.0f} MiB)."
-    )
-    topic = Topic(Section.LARGE_PAYLOADS, f"Transferring a {_SIZE} file vs. boto3", "boto3")
-    ours = cpu["publish"] + cpu["consume"]
-    row = Row("CPU time to publish, read, and verify", Unit.SECONDS, ours, cpu["upload"] + cpu["download"])
-    name = f"CPU time to publish and verify a file of {_SIZE} : boto3"
-    yield Figure.noted(name, round(row.ratio, 2), unit="x", how=how).on_page(topic, row)
+    seconds = [cpu["publish"] + cpu["consume"], cpu["upload"] + cpu["download"]]
+    yield pairs.figure(f"Publishing and reading {_SIZE}", seconds, FILES, how=FILES_HOW)
 
 
 def publish(files: list[str]) -> list[float]:

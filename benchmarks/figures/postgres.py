@@ -1,28 +1,33 @@
-"""Counts the PostgreSQL inbox's round trips, and compares the speed of batches and statements with plain psycopg."""
+"""Counts the PostgreSQL inbox's round trips, and compares the speed of messages and statements with plain psycopg.
+
+For a message, both sides commit one row together with an inbox record, on a real server 0.5 ms away. Only this library
+validates the envelope, emits metrics, commits a lease before the handler runs so that a crash counts as an attempt, and
+resets the session afterward.
+
+Statements run in an open transaction and aren't prepared. Their server is on the same machine, so no latency hides the
+library's checks. Each result is the median of alternating rounds.
+"""
 
 from __future__ import annotations
 
 import json
-import statistics
 import time
+import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 import psycopg
 
-from benchmarks import child
+from benchmarks import child, pairs
 from benchmarks.far_database import FarDatabase
-from benchmarks.far_services import S3_SECONDS, SQS_SECONDS, far_services
+from benchmarks.far_services import SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError, Figure
-from benchmarks.page_rows import Row, Section, Topic, Unit
-from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, claim_record, handle, inline_record
+from benchmarks.page_rows import Section, Topic
+from benchmarks.pipeline import VISIBILITY_SECONDS, handle, inline_record
 from claim_check.aws import wiring
-from claim_check.aws.session import shared
-from claim_check.payloads import Claim, PayloadStore
 from claim_check.settings import ConsumerSettings
-from claim_check.spec.limits import KIB, SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import KIB
 from claim_check.sql.connecting import database
 from claim_check.sql.migrations import migrate
 
@@ -37,36 +42,25 @@ TRIPS: Final[Mapping[str, int]] = {"gate": 1, "BEGIN": 1, "a statement of the ha
 DATABASE_SECONDS: Final = 0.0005
 """The latency of a round trip within an Availability Zone."""
 
-ROUNDS: Final = 20
-WARM_UP: Final = 3
+ROUNDS: Final = 30
 
 STATEMENTS: Final = 100
 """The number of statements of each kind in a round."""
 
-STATEMENT_GOAL: Final = 1.5
+LITERAL_ROWS: Final = 5000
 
-STORE: Final = "PostgreSQL"
-PLAIN: Final = "plain psycopg"
-DYNAMODB: Final = "DynamoDB"
-
+_TOPIC: Final = Topic(Section.CONSUMING, "PostgreSQL vs. plain psycopg", "psycopg")
+_HOW: Final = (
+    "A message is timed against a minimal inbox, which has no lease, metrics, or session reset. The other rows show "
+    "CPU time in a handler."
+)
 _INSERT: Final = "INSERT INTO upload (id, bytes) VALUES (%s, %s)"
 _BUCKET: Final = "bench-postgres"
 _QUEUE: Final = "https://sqs.us-east-1.amazonaws.com/000000000000/bench"
 
-Batch: TypeAlias = Sequence[dict[str, Any]]
-
 
 def measure(stand: Stand) -> Iterator[Figure]:
     """Measure what the library adds to each message, and to each SQL statement of a handler."""
-    yield from _measure_inbox(stand)
-    yield from _measure_statements(stand)
-
-
-def _measure_inbox(stand: Stand) -> Iterator[Figure]:
-    """Count the PostgreSQL inbox's database round trips per message, and time a batch of ten messages.
-
-    The batch time is compared with that of a minimal inbox written with psycopg.
-    """
     url = stand.postgres.url
     with far_services(KIB, sqs_seconds=SQS_SECONDS) as endpoint:
         environment = stand.bare_environment() | {"AWS_ENDPOINT_URL": endpoint}
@@ -74,42 +68,14 @@ def _measure_inbox(stand: Stand) -> Iterator[Figure]:
         how = "requests after which the client waits, counted between client and server; a message with one INSERT"
         for step, expected in TRIPS.items():
             yield Figure.exactly(f"round trips to PostgreSQL: {step}", trips[step], expected, how=how)
-        stand.say("batches with each store and with plain psycopg in turn")
         with FarDatabase(url, seconds=DATABASE_SECONDS) as far:
-            claims = child.run(f"{__name__}:milliseconds", environment=environment, url=far.url, kind="claims")
-            inline = child.run(f"{__name__}:milliseconds", environment=environment, url=far.url, kind="inline")
-    how = (
-        "Both sides process ten messages of 1 KiB concurrently, and commit one row together with each message's inbox "
-        f"record. PostgreSQL is a real server {1000 * DATABASE_SECONDS:g} ms away, and S3 responds in "
-        f"{1000 * S3_SECONDS:g} ms. Only this library validates the envelope, logs each message, commits a lease "
-        "before the handler runs so that a crash counts as an attempt, and resets the session afterward. Each result "
-        f"is the median of {ROUNDS} rounds. With its inbox in DynamoDB instead, this library takes "
-        f"{claims[DYNAMODB]:.0f} ms for payloads in S3 and {inline[DYNAMODB]:.0f} ms for inline payloads."
-    )
-    name = "time for ten claims with the inbox in PostgreSQL : a minimal inbox written with psycopg"
-    yield Figure.noted(name, round(claims[STORE] / claims[PLAIN], 2), unit="x", how=how).on_page(
-        Topic(Section.CONSUMING, "The PostgreSQL inbox vs. a minimal psycopg inbox", "Minimal inbox"),
-        Row("Time for ten messages, payloads in S3", Unit.MILLISECONDS, claims[STORE], claims[PLAIN]),
-        Row("Time for ten messages, inline payloads", Unit.MILLISECONDS, inline[STORE], inline[PLAIN]),
-    )
-
-
-def _measure_statements(stand: Stand) -> Iterator[Figure]:
-    stand.say("statements in a handler and in plain psycopg in turn")
-    with far_services(KIB, sqs_seconds=SQS_SECONDS) as endpoint:
-        environment = stand.bare_environment() | {"AWS_ENDPOINT_URL": endpoint}
-        times = child.run(f"{__name__}:statement_microseconds", environment=environment, url=stand.postgres.url)
-    how = (
-        "Each side inserts or selects one row at a time in an open transaction, without prepared statements. The "
-        "server is on the same machine, so no network latency hides the library's checks. Each result is the median "
-        f"of {ROUNDS} rounds of {STATEMENTS} rows."
-    )
-    topic = Topic(Section.CONSUMING, "A handler's SQL statements vs. plain psycopg", "Plain psycopg")
-    for kind, sides in times.items():
-        name = f"time for a row of {kind} in a handler : psycopg without prepared statements"
-        figure = Figure.at_most(name, round(sides[STORE] / sides[PLAIN], 2), STATEMENT_GOAL, unit="x", how=how)
-        row = Row(f"Time per row, {kind}", Unit.MICROSECONDS, sides[STORE], sides[PLAIN])
-        yield figure.as_goal().on_page(topic, row)
+            seconds = child.run(f"{__name__}:message_seconds", environment=environment, url=far.url)
+        yield pairs.figure("A small message", seconds, _TOPIC, how=_HOW)
+        inserts, selects, together, literals = child.run(f"{__name__}:statements", environment=environment, url=url)
+    yield pairs.figure(f"{STATEMENTS} `INSERT` statements", inserts, _TOPIC, how=_HOW, goal=1.5)
+    yield pairs.figure(f"{STATEMENTS} `SELECT` statements", selects, how=_HOW, goal=1.5)
+    yield pairs.figure(f"`executemany` with {STATEMENTS} rows", together, how=_HOW, goal=1.5)
+    yield pairs.figure(f"One `INSERT` of {LITERAL_ROWS:,} rows", literals, _TOPIC, how=_HOW, limit=1.3)
 
 
 def round_trips(url: str) -> dict[str, int]:
@@ -129,7 +95,7 @@ def round_trips(url: str) -> dict[str, int]:
             _insert(tx.connection, message.message_id, content)
             seen.append(far.round_trips)
 
-        consumer = _consumer(far.url, handler)
+        consumer = consumer_of(far.url, handler)
         for name in ("first", "second"):
             seen[:] = [far.round_trips]
             handle(consumer, [inline_record(name, KIB)])
@@ -137,65 +103,54 @@ def round_trips(url: str) -> dict[str, int]:
     return dict(zip(TRIPS, (after - before for before, after in pairwise(seen)), strict=True))
 
 
-def milliseconds(url: str, kind: str) -> dict[str, float]:
-    """Return the median time, in milliseconds, that each of three consumers takes to handle a batch of ten messages.
+def message_seconds(url: str) -> list[float]:
+    """Return the time for a small message, with this library and with the simplest inbox that psycopg allows."""
+    consumer = consumer_of(url, lambda message, tx: _insert(tx.connection, message.message_id, message.read()))
+    database(url).execute(b"CREATE TABLE seen (id text PRIMARY KEY)")
+    records = [inline_record(f"message-{number}", KIB) for number in range(2 * (ROUNDS + 1))]
 
-    The consumers take turns. They are this library with a PostgreSQL inbox, this library with a DynamoDB inbox, and a
-    minimal consumer written with psycopg. Payloads are in S3 if ``kind`` is ``claims``, and inline otherwise.
-    """
-    size = SQS_MAX_BATCH_ENTRIES
+    def plain() -> None:
+        body = json.loads(records.pop()["body"])
+        with connection.transaction():
+            if connection.execute("INSERT INTO seen VALUES (%s) ON CONFLICT DO NOTHING", [body["messageId"]]).rowcount:
+                _insert(connection, body["messageId"], body["inline"]["body"].encode())
 
-    def handler(message: Message, tx: Transaction) -> None:
-        content = message.read()
-        _insert(tx.connection, message.message_id, content)
-
-    store = _consumer(url, handler)
-    plain = _PlainFunction(url)
-    dynamodb = Pipeline(shared(), "postgres", _QUEUE, f"{_QUEUE}-dlq").consumer(visibility_seconds=VISIBILITY_SECONDS)
-    ways: dict[str, Callable[[Batch], None]] = {
-        STORE: lambda records: handle(store, records),
-        PLAIN: plain.handle,
-        DYNAMODB: lambda records: handle(dynamodb, records),
-    }
-    timings: dict[str, list[float]] = {name: [] for name in ways}
-    for number in range(WARM_UP + ROUNDS):
-        for way, process in ways.items():
-            names = [f"{kind}-{size}-{way}-{number}-{index}" for index in range(size)]
-            if kind == "claims":
-                records = [claim_record(_BUCKET, name, KIB) for name in names]
-            else:
-                records = [inline_record(name, KIB) for name in names]
-            began = time.perf_counter()
-            process(records)
-            timings[way].append(time.perf_counter() - began)
-    rows = database(url).execute(b"SELECT count(*) FROM upload WHERE id LIKE %s", [f"{kind}-{size}-%"])
-    if rows != [(2 * size * (WARM_UP + ROUNDS),)]:
+    with psycopg.connect(url) as connection:
+        sides = (lambda: handle(consumer, [records.pop()]), plain)
+        seconds = pairs.medians(*(pairs.timed(side, time.perf_counter) for side in sides), rounds=ROUNDS)
+    rows = database(url).execute(b"SELECT count(*) FROM upload WHERE id LIKE %s", ["message-%"])
+    if rows != [(2 * (ROUNDS + 1),)]:
         raise BenchmarkError(f"the handlers inserted {rows} rows")
-    return {way: 1000 * statistics.median(rounds[WARM_UP:]) for way, rounds in timings.items()}
+    return seconds
 
 
-def statement_microseconds(url: str) -> dict[str, dict[str, float]]:
-    """Return the median time per row for each kind of statement, in a handler and in plain psycopg."""
-    kinds = {"`INSERT` with `execute`": _insert_each, "`SELECT`": _select_each, "`executemany`": _insert_together}
-    timings: dict[str, dict[str, list[float]]] = {kind: {STORE: [], PLAIN: []} for kind in kinds}
+def statements(url: str) -> list[list[float]]:
+    """Return the CPU seconds for each kind of statement, in a handler and in plain psycopg."""
+    results: list[list[float]] = []
 
-    def handler(message: Message, tx: Transaction) -> None:
-        with plain.transaction(), tx.connection.cursor():  # both transactions begin before the clock starts
-            for kind, run in kinds.items():
-                for side, connection in {STORE: tx.connection, PLAIN: plain}.items():
-                    names = [f"{message.message_id}-{side}-{index}" for index in range(STATEMENTS)]
-                    began = time.perf_counter()
-                    run(connection, names)
-                    timings[kind][side].append((time.perf_counter() - began) / STATEMENTS)
+    def compare(ours: Connection, run: Callable[[Connection, Any], object], given: Callable[[], Any]) -> None:
+        inputs = [given() for _ in range(2 * (ROUNDS + 1))]
+        sides = (lambda: run(ours, inputs.pop()), lambda: run(plain, inputs.pop()))
+        results.append(pairs.cpu_seconds(*sides, rounds=ROUNDS))
 
-    consumer = _consumer(url, handler)
+    def handler(_: Message, tx: Transaction) -> None:
+        compare(tx.connection, _insert_each, _new_ids)
+        compare(tx.connection, _select_each, lambda: ["first"] * STATEMENTS)
+        compare(tx.connection, _insert_together, _new_ids)
+        compare(tx.connection, lambda connection, text: connection.execute(text), _insert_of_literals)
+
     with psycopg.connect(url, prepare_threshold=None) as plain:
-        for number in range(WARM_UP + ROUNDS):
-            handle(consumer, [inline_record(f"statements-{number}", KIB)])
-    return {
-        kind: {side: 1e6 * statistics.median(rounds[WARM_UP:]) for side, rounds in sides.items()}
-        for kind, sides in timings.items()
-    }
+        handle(consumer_of(url, handler), [inline_record("statements", KIB)])
+    return results
+
+
+def _new_ids(count: int = STATEMENTS) -> list[str]:
+    prefix = uuid.uuid4().hex
+    return [f"{prefix}-{number}" for number in range(count)]
+
+
+def _insert_of_literals() -> str:
+    return "INSERT INTO upload VALUES " + ", ".join(f"('{name}', {KIB})" for name in _new_ids(LITERAL_ROWS))  # noqa: S608 - generated values
 
 
 def _insert_each(connection: Connection, names: Sequence[str]) -> None:
@@ -210,42 +165,14 @@ def _select_each(connection: Connection, names: Sequence[str]) -> None:
 
 
 def _insert_together(connection: Connection, names: Sequence[str]) -> None:
-    connection.cursor().executemany(_INSERT, [(f"{name}-together", KIB) for name in names])
-
-
-class _PlainFunction:
-    """The simplest exactly-once consumer: it inserts the message's ID in the same transaction as the handler's row."""
-
-    def __init__(self, url: str) -> None:
-        database(url).execute(b"CREATE TABLE IF NOT EXISTS seen (id text PRIMARY KEY)")
-        self._payloads = PayloadStore(_BUCKET)
-        self._idle: list[Connection] = [psycopg.connect(url) for _ in range(SQS_MAX_BATCH_ENTRIES)]
-        self._threads = ThreadPoolExecutor(SQS_MAX_BATCH_ENTRIES)
-
-    def handle(self, records: Batch) -> None:
-        """Handle the messages concurrently."""
-        list(self._threads.map(self._handle_one, records))
-
-    def _handle_one(self, record: dict[str, Any]) -> None:
-        body = json.loads(record["body"])
-        if "inline" in body:
-            content = body["inline"]["body"].encode()
-        else:
-            with self._payloads.open(Claim.from_json(json.dumps(body["payloadRef"]))) as stream:
-                content = stream.read()
-        connection = self._idle.pop()
-        with connection.transaction():
-            seen = connection.execute("INSERT INTO seen VALUES (%s) ON CONFLICT DO NOTHING", [body["messageId"]])
-            if seen.rowcount:
-                _insert(connection, body["messageId"], content)
-        self._idle.append(connection)
+    connection.cursor().executemany(_INSERT, [(name, KIB) for name in names])
 
 
 def _insert(connection: Connection, message_id: str, content: bytes) -> None:
     connection.execute(_INSERT, [message_id, len(content)])
 
 
-def _consumer(url: str, handler: Handler) -> Consumer:
+def consumer_of(url: str, handler: Handler) -> Consumer:
     """Create a consumer with a PostgreSQL inbox, configured as it would be in Lambda."""
     migrate(database(url))
     database(url).execute(b"CREATE TABLE IF NOT EXISTS upload (id text PRIMARY KEY, bytes int)")
@@ -258,6 +185,5 @@ def _consumer(url: str, handler: Handler) -> Consumer:
         inbox_ttl_seconds=86_400,
         handler="",
         visibility_seconds=VISIBILITY_SECONDS,
-        one_message=False,
     )
     return wiring.consumer(settings, handler=handler)

@@ -1,4 +1,8 @@
-"""Compares how fast this library and Amazon's Extended Client publish large payloads, with equal thread counts."""
+"""Compares how fast this library and Amazon's Extended Client publish large payloads.
+
+Each side reads and publishes 200 files of 256 KiB on ten threads. This library gets a generator of events with `Path`
+payloads, as in the publishing guide. Each result is the best of alternating rounds.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 import boto3
 
 from benchmarks import child
-from benchmarks.far_services import S3_SECONDS, SQS_SECONDS, far_services
+from benchmarks.far_services import SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import event
@@ -29,6 +33,8 @@ THREADS: Final = 10
 """The number of threads that a producer uses by default."""
 
 QUEUE: Final = "https://sqs.us-east-1.amazonaws.com/000000000000/bench"
+LIBRARIES: Final = Topic(Section.PUBLISHING, "Batches vs. other libraries", "Other library")
+LIBRARIES_HOW: Final = "The first row shows files per second, and the second shows CPU time."
 _BUCKET: Final = "bench"
 PRODUCER_SETTINGS: Final = {
     "CLAIM_CHECK_BUCKET": _BUCKET,
@@ -47,16 +53,9 @@ def measure(stand: Stand) -> Iterator[Figure]:
     with far_services(sqs_seconds=SQS_SECONDS) as endpoint:
         environment = stand.bare_environment() | PRODUCER_SETTINGS | {"AWS_ENDPOINT_URL": endpoint}
         ours, theirs = child.run(f"{__name__}:rates", environment=environment, folder=str(folder))
-    how = (
-        f"Each side reads and publishes {EVENTS} files of 256 KiB on {THREADS} threads. This library gets a generator "
-        "of events with `Path` payloads, as in the [publishing guide](guides/publishing.md). S3 responds in "
-        f"{S3_SECONDS * 1000:g} ms and SQS in {SQS_SECONDS * 1000:g} ms. Each result is the best of {ROUNDS} "
-        "alternating rounds."
-    )
-    topic = Topic(Section.PUBLISHING, "Large payloads vs. the Amazon SQS Extended Client", "Extended Client")
-    row = Row("Payloads published per second", Unit.RATE, ours, theirs)
+    row = Row("Files of 256 KiB, Extended Client", Unit.RATE, ours, theirs)
     name = "large payloads published per second : Extended Client"
-    yield Figure.noted(name, round(row.ratio, 2), unit="x", how=how).on_page(topic, row)
+    yield Figure.noted(name, round(row.ratio, 2), unit="x", how=LIBRARIES_HOW).on_page(LIBRARIES, row)
 
 
 def rates(folder: str) -> list[float]:

@@ -1,17 +1,17 @@
-"""Measures the log volume and the CPU time of publishing small events.
+"""Measures the log volume and the CPU time of publishing small events, compared with boto3 and fanferro.
 
-The CPU time is compared with that of plain boto3, and of fanferro, a third-party SQS library.
+Each side encodes 2,000 JSON documents of 200 bytes and sends them ten at a time. `publish_batch` also validates each
+event and wraps it in an envelope, while the others send the bare documents. Each result is the median of alternating
+rounds.
 """
 
 from __future__ import annotations
 
 import json
-import statistics
 import subprocess
 import sys
-import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
@@ -20,11 +20,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import boto3
 
-from benchmarks import child
+from benchmarks import child, pairs
 from benchmarks.far_services import SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures import fanferro
-from benchmarks.figures.publish_batch import PRODUCER_SETTINGS, QUEUE, THREADS, publish_all
+from benchmarks.figures.publish_batch import LIBRARIES, LIBRARIES_HOW, PRODUCER_SETTINGS, QUEUE, THREADS, publish_all
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import small_event
 from benchmarks.sides import Round, Side, median_seconds
@@ -38,6 +38,9 @@ ROUNDS: Final = 7
 EVENTS: Final = 2000
 EVENT_BYTES: Final = 200
 CALLS: Final = 100
+
+PUBLISHING: Final = Topic(Section.PUBLISHING, "Events vs. plain boto3", "boto3")
+PUBLISHING_HOW: Final = "CPU time to encode and send JSON."
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
@@ -55,8 +58,8 @@ def measure(stand: Stand) -> Iterator[Figure]:
         written = _kilobytes_per_call("invoke_in_a_loop", environment | {"AWS_LAMBDA_FUNCTION_NAME": "bench"})
         yield Figure.at_most("logs per publish() in a ProducerFunction", written, 0.1, unit="kB", how=how).as_goal()
         stand.say("boto3")
-        wall, cpu = child.run(f"{__name__}:seconds_per_event", environment=environment)
-        yield _beside_boto3(wall, cpu)
+        seconds = child.run(f"{__name__}:beside_boto3", environment=environment)
+        yield pairs.figure(f"{EVENTS:,} small events", seconds, PUBLISHING, how=PUBLISHING_HOW)
         stand.say("fanferro")
         yield _beside_fanferro(stand, environment)
 
@@ -84,34 +87,14 @@ def invoke_in_a_loop() -> None:
         entry({"tenantId": "bench", "eventType": "Measured", "payload": {"text": "x" * 1000}}, context)
 
 
-def _beside_boto3(wall: list[float], cpu: list[float]) -> Figure:
-    how = (
-        f"Each side encodes {EVENTS:,} JSON documents of {EVENT_BYTES} bytes and sends them ten at a time, on "
-        f"{THREADS} threads. This library's `publish_batch` also validates each event and wraps it in an envelope, "
-        f"while boto3 sends the bare documents. SQS responds in {SQS_SECONDS * 1000:g} ms. Each result is the median "
-        f"of {ROUNDS} alternating rounds."
-    )
-    topic = Topic(Section.PUBLISHING, "Small events vs. plain `send_message_batch`", "boto3")
-    rate = Row("Events published per second", Unit.RATE, 1 / wall[0], 1 / wall[1])
-    row = Row("CPU time per event", Unit.MICROSECONDS, cpu[0] * 1e6, cpu[1] * 1e6)
-    name = "CPU for a small event in `publish_batch` : `send_message_batch`"
-    return Figure.noted(name, round(row.ratio, 2), unit="x", how=how).on_page(topic, rate, row)
-
-
 def _beside_fanferro(stand: Stand, environment: dict[str, str]) -> Figure:
     work = {"queue_url": QUEUE, "events": EVENTS, "event_bytes": EVENT_BYTES}
     our_side = Side(f"{__name__}:publisher", environment, {})
     their_side = Side("benchmarks.fanferro_producer:publisher", environment, work, python=fanferro.install(stand))
     ours, theirs = median_seconds([our_side, their_side], ROUNDS)
-    how = (
-        f"Each side encodes {EVENTS:,} JSON documents of {EVENT_BYTES} bytes and sends them in batches, this library "
-        f"with `publish_batch`. SQS responds in {SQS_SECONDS * 1000:g} ms. Each result is the median of {ROUNDS} "
-        "alternating rounds, with each side in its own process."
-    )
-    topic = Topic(Section.PUBLISHING, "Small events vs. fanferro", "fanferro")
-    row = Row("CPU time per event", Unit.MICROSECONDS, ours * 1e6, theirs * 1e6)
+    row = Row("A small event, fanferro", Unit.MICROSECONDS, ours * 1e6, theirs * 1e6)
     name = "CPU for a small event in `publish_batch` : fanferro"
-    return Figure.at_most(name, round(row.ratio, 2), 3, unit="x", how=how).on_page(topic, row)
+    return Figure.at_most(name, round(row.ratio, 2), 3, unit="x", how=LIBRARIES_HOW).on_page(LIBRARIES, row)
 
 
 @contextmanager
@@ -119,15 +102,15 @@ def publisher() -> Iterator[Round]:
     """Provide a round that publishes the events with this library, and returns the CPU seconds for each."""
     publish = partial(_publish_events, Producer.from_environment())
     publish()  # opens the connections
-    yield lambda: _timed(publish)[1] / EVENTS
+    yield lambda: pairs.timed(publish)() / EVENTS
 
 
 def _publish_events(producer: Producer) -> None:
     publish_all(producer, [small_event(EVENT_BYTES, str(number)) for number in range(EVENTS)])
 
 
-def seconds_per_event() -> list[list[float]]:
-    """Return the median wall time and CPU time to create and send an event, each for this library and for boto3."""
+def beside_boto3() -> list[float]:
+    """Return the CPU seconds to create and send the events, for this library and for boto3."""
     ours = partial(_publish_events, Producer.from_environment())
     sqs = boto3.client("sqs")
 
@@ -143,13 +126,4 @@ def seconds_per_event() -> list[list[float]]:
         with ThreadPoolExecutor(THREADS) as pool:
             list(pool.map(send_batch, range(0, EVENTS, SQS_MAX_BATCH_ENTRIES)))
 
-    rounds = [(_timed(ours), _timed(plain)) for _ in range(ROUNDS)]
-    sides = list(zip(*rounds, strict=True))
-    return [[statistics.median(times[clock] for times in side) / EVENTS for side in sides] for clock in (0, 1)]
-
-
-def _timed(send: Callable[[], None]) -> tuple[float, float]:
-    wall = time.perf_counter()
-    cpu = time.process_time()
-    send()
-    return time.perf_counter() - wall, time.process_time() - cpu
+    return pairs.cpu_seconds(ours, plain, rounds=ROUNDS)

@@ -1,4 +1,4 @@
-"""Checks that iterating over a payload's lines is fast, and that a full batch of large payloads fits in 512 MiB."""
+"""Checks that iterating over a payload's lines is fast, and that ten large payloads on threads fit in 512 MiB."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final
 from benchmarks import child
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
-from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import Pipeline, claim_record, handle
 from claim_check import Message, PayloadStore, Table, Transaction
 from claim_check.aws import wiring
@@ -39,8 +38,7 @@ MEGABYTES: Final = {"json": 20, "read": 100, "text": 25, "parse": 10}
 def measure(stand: Stand) -> Iterator[Figure]:
     """Measure the CPU time of iterating over a payload's lines, and the peak memory for a batch of large payloads.
 
-    Memory is measured for handlers that call ``message.read()`` or ``message.parse()``. The other ways to read a
-    message are left to tests/integration/test_memory_cap.py, which covers all of them except ``parse()``.
+    Memory is measured for ``message.parse()``. tests/integration/test_memory_cap.py covers the other ways to read.
     """
     stand.say("reading lines")
     ratio = child.run(f"{__name__}:lines", environment=stand.bare_environment())
@@ -49,9 +47,6 @@ def measure(stand: Stand) -> Iterator[Figure]:
         f"the best of {ROUNDS} rounds in turn"
     )
     yield Figure.at_most("lines of a payload : io.BufferedReader", round(ratio, 2), 1.5, unit="x", how=how).as_goal()
-    figure = full_batch(stand, "read")
-    row = Row(f"Peak memory for ten payloads of {MEGABYTES['read']} MB", Unit.MEBIBYTES, float(figure.value or 0))
-    yield figure.on_page(Topic(Section.LARGE_PAYLOADS, "Reading a whole batch into memory"), row)
     yield full_batch(stand, "parse")
 
 
@@ -67,7 +62,7 @@ def full_batch(stand: Stand, method: str, *, also_capped: bool = True) -> Figure
     consume_batch = partial(child.run, f"{__name__}:consume", method=method, records=records)
     peak = consume_batch(environment=environment, capped=False)
     how = (
-        f"This is the peak resident memory of a consumer with default settings whose handler calls `{method}()`. When "
+        f"This is the peak resident memory of a consumer with threads whose handler calls `{method}()`. When "
         "the payloads don't all fit, some handlers wait for others to finish."
     )
     if also_capped:
@@ -107,7 +102,7 @@ def _store_batch(clients: Clients, method: str) -> list[dict[str, Any]]:
 
 
 def consume(method: str, records: list[dict[str, Any]], *, capped: bool) -> int:
-    """Handle the batch with default settings, and return the peak memory in bytes."""
+    """Handle the batch on threads, and return the peak memory in bytes."""
     if capped:
         resource.setrlimit(resource.RLIMIT_DATA, (DEFAULT_MEMORY_MIB * MIB, DEFAULT_MEMORY_MIB * MIB))
         threading.stack_size(MIB)

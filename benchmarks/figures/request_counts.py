@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
@@ -21,14 +22,16 @@ TEN: Final = SQS_MAX_BATCH_ENTRIES
 CLAIM_BYTES: Final = 100 * KIB
 INLINE_BYTES: Final = 1 * KIB
 
-_FOR_EACH_BATCH: Final = {"ChangeMessageVisibilityBatch": 1}
-_TEN_CLAIMS: Final = {"GetObject": TEN, "UpdateItem": TEN, "TransactWriteItems": TEN} | _FOR_EACH_BATCH
+_INVOCATION: Final = {"ChangeMessageVisibilityBatch": 1}
+_INBOX: Final = {"UpdateItem": 1, "TransactWriteItems": 1} | _INVOCATION
+_CLAIM: Final = {"GetObject": 1} | _INBOX
 EXPECTED: Final[Mapping[str, Mapping[str, int]]] = {
     "publish ten claims in a batch": {"PutObject": TEN, "SendMessageBatch": 1},
-    "consume ten claims in a batch": _TEN_CLAIMS,
-    "consume a duplicate": {"UpdateItem": 1} | _FOR_EACH_BATCH,
-    "consume inline": {"UpdateItem": 1, "TransactWriteItems": 1} | _FOR_EACH_BATCH,
-    "consume ten claims of a new tenant, isolated": {"AssumeRole": 1} | _TEN_CLAIMS,
+    "consume ten claims on threads": dict.fromkeys(_CLAIM, TEN) | _INVOCATION,
+    "consume a claim": _CLAIM,
+    "consume a duplicate": {"UpdateItem": 1} | _INVOCATION,
+    "consume inline": _INBOX,
+    "consume a claim of a new tenant, isolated": {"AssumeRole": 1} | _CLAIM,
 }
 
 
@@ -73,29 +76,32 @@ def count() -> dict[str, dict[str, int]]:
     clients = Clients()
     pipeline = Pipeline.make(clients, "requests")
     publisher = pipeline.producer()
-    consumer = pipeline.consumer(visibility_seconds=VISIBILITY_SECONDS)
+    # A new consumer for each step: after a quick invocation, the visibility call would depend on the time.
+    consumer = partial(pipeline.consumer, visibility_seconds=VISIBILITY_SECONDS)
     counter = RequestCounter(clients)
     claim = bytes(CLAIM_BYTES)
     requests: dict[str, dict[str, int]] = {}
 
     publisher.publish_batch([event(claim, f"claim-{number}") for number in range(TEN)])
     requests["publish ten claims in a batch"] = counter.take()
-    records = received(pipeline, counter, TEN)
-    handle(consumer, records)
-    requests["consume ten claims in a batch"] = counter.take()
-    # A new consumer for each step: after a quick batch, the visibility call would depend on the time.
-    handle(pipeline.consumer(visibility_seconds=VISIBILITY_SECONDS), [records[0] | {"messageId": "another-delivery"}])
+    handle(consumer(threads=True), received(pipeline, counter, TEN))
+    requests["consume ten claims on threads"] = counter.take()
+
+    publisher.publish(event(claim, "claim"))
+    (record,) = received(pipeline, counter, 1)
+    handle(consumer(), [record])
+    requests["consume a claim"] = counter.take()
+    handle(consumer(), [record | {"messageId": "another-delivery"}])
     requests["consume a duplicate"] = counter.take()
 
     publisher.publish(small_event(INLINE_BYTES, "inline"))
-    handle(pipeline.consumer(visibility_seconds=VISIBILITY_SECONDS), received(pipeline, counter, 1))
+    handle(consumer(), received(pipeline, counter, 1))
     requests["consume inline"] = counter.take()
 
     role = "arn:aws:iam::000000000000:role/payloads"
-    isolated = pipeline.consumer(payload_role=role, visibility_seconds=VISIBILITY_SECONDS)
-    publisher.publish_batch([event(claim, f"isolated-{number}") for number in range(TEN)])
-    handle(isolated, received(pipeline, counter, TEN))
-    requests["consume ten claims of a new tenant, isolated"] = counter.take()
+    publisher.publish(event(claim, "isolated"))
+    handle(consumer(payload_role=role), received(pipeline, counter, 1))
+    requests["consume a claim of a new tenant, isolated"] = counter.take()
     return requests
 
 

@@ -1,4 +1,12 @@
-"""Measures `rows()`: its memory, and its CPU time compared with `csv.DictReader` and `json.loads`."""
+"""Measures `rows()`: its memory, and its CPU time compared with `csv.DictReader` and `json.loads`.
+
+The README's handler adds up one of two columns. The other files have a string, a date, a `Decimal`, an `int`, and a
+note. Both sides build the same objects. `rows()` verifies the payload, copies it to a temporary file, and validates it
+before it returns any rows, while the other side makes a single pass over `open_text()` and converts the cells without
+checking them. Each result is the best of alternating rounds.
+
+In the file with optional keys, each of 20 keys appears in 70% of the lines, as when an exporter leaves out nulls.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +33,7 @@ from claim_check.spec.limits import MIB
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
-ROUNDS: Final = 5
+ROUNDS: Final = 3
 CPU_ROWS: Final = 100_000
 SPARSE_ROWS: Final = 20_000
 MEMORY_ROWS: Final = (50_000, 500_000)
@@ -42,27 +50,22 @@ class _Case(NamedTuple):
     model: str | None = "dataclass"
     style: str = "standard"
     is_on_page: bool = False
+    tolerance: float = TOLERANCE
 
 
 _CASES: Final = (
     _Case("dataclasses with a stated format", 1.35, is_stated=True, is_on_page=True),
-    _Case("dataclasses without a format", 1.35, is_stated=False, is_on_page=True),
-    _Case("pydantic models with a stated format", 2, is_stated=True, model="pydantic"),
+    _Case("dataclasses without a format", 1.35, is_stated=False),
     _Case("pydantic models without a format", 2, is_stated=False, model="pydantic"),
     _Case("dicts without a format", 1.8, is_stated=False, model=None),
     _Case("three decimals with a stated format", 1.4, is_stated=True, style="three decimals"),
     _Case("US dates with a stated format", 2, is_stated=True, style="US dates"),
-    _Case("prices such as `1,234.50`", 9, is_stated=False, style="thousands", is_on_page=True),
-    _Case("times such as `01/31/2026 14:30`", 8, is_stated=True, style="US timestamps", is_on_page=True),
+    _Case("prices such as `1,234.50`", 1.5, is_stated=False, style="thousands", is_on_page=True, tolerance=1),
+    _Case("times such as `01/31/2026 14:30`", 3, is_stated=True, style="US timestamps", is_on_page=True, tolerance=1),
 )
 _CSV: Final = Topic(Section.LARGE_PAYLOADS, "`rows()` vs. `csv.DictReader`", "`csv.DictReader`")
-_CSV_METHOD: Final = (
-    f"Each file has {CPU_ROWS:,} rows. The README's handler adds up one of two columns. The other files have "
-    f"{sales.COLUMNS}, except that the last two write one column in a form that `rows()` has to parse cell by cell. "
-    "Both sides build the same objects. `rows()` does more work: it verifies the payload, copies it to a temporary "
-    "file, and validates it before returning any rows, while `csv.DictReader` makes a single pass over `open_text()` "
-    f"and converts the cells without checking them. Each result is the best of {ROUNDS} alternating rounds."
-)
+_CSV_METHOD: Final = f"CPU time for {CPU_ROWS:,} rows. Only `rows()` validates the whole file first."
+_JSON_METHOD: Final = f"CPU time for {CPU_ROWS:,} lines, or {SPARSE_ROWS:,} with optional keys."
 _JSON_LINES: Final = Topic(Section.LARGE_PAYLOADS, "`rows()` vs. `json.loads`", "`json.loads`")
 
 
@@ -79,7 +82,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
     for case in _CASES:
         stand.say(f"reading {case.label}")
         seconds = _run(stand, "cpu_seconds", CPU_ROWS, model=case.model, style=case.style, is_stated=case.is_stated)
-        yield _csv_figure(case.label, seconds, goal=case.goal, is_on_page=case.is_on_page)
+        yield _csv_figure(case.label, seconds, goal=case.goal, is_on_page=case.is_on_page, tolerance=case.tolerance)
 
     yield _json_lines(stand)
     yield _sparse_lines(stand, "optional keys", is_uppercase=False, goal=7)
@@ -94,23 +97,22 @@ def measure(stand: Stand) -> Iterator[Figure]:
     yield Figure.at_most(name, round(many / few, 2), 1.1, unit="x", how=how)
 
 
-def _csv_figure(label: str, seconds: list[float], *, goal: float, is_on_page: bool) -> Figure:
-    row = Row(f"CPU time for {label}", Unit.SECONDS, *seconds)
+def _csv_figure(
+    label: str, seconds: list[float], *, goal: float, is_on_page: bool, tolerance: float = TOLERANCE
+) -> Figure:
+    row = Row(label[0].upper() + label[1:], Unit.SECONDS, *seconds)
     name = f"CPU of `rows()` : `csv.DictReader`, {label}"
     figure = Figure.at_most(name, round(row.ratio, 2), goal, unit="x", how=_CSV_METHOD)
-    return (figure.on_page(_CSV, row) if is_on_page else figure.as_goal()).failing_beyond(goal * TOLERANCE)
+    return (figure.on_page(_CSV, row) if is_on_page else figure.as_goal()).failing_beyond(goal * tolerance)
 
 
 def _json_lines(stand: Stand) -> Figure:
     stand.say("reading JSON Lines")
-    row = Row("CPU time for dataclasses from JSON Lines", Unit.SECONDS, *_run(stand, "json_cpu_seconds", CPU_ROWS))
-    how = (
-        f"The same {CPU_ROWS:,} rows are written as JSON Lines, with JSON numbers. `rows()` validates the whole file "
-        "first, including a check for duplicate keys. The other side calls `json.loads` once per line and converts "
-        f"the values without checking them. Each result is the best of {ROUNDS} alternating rounds."
-    )
+    row = Row("Dataclasses", Unit.SECONDS, *_run(stand, "json_cpu_seconds", CPU_ROWS))
     goal = 2.3
-    figure = Figure.at_most("CPU of `rows()` : `json.loads`, dataclasses", round(row.ratio, 2), goal, unit="x", how=how)
+    figure = Figure.at_most(
+        "CPU of `rows()` : `json.loads`, dataclasses", round(row.ratio, 2), goal, unit="x", how=_JSON_METHOD
+    )
     return figure.on_page(_JSON_LINES, row).failing_beyond(goal * TOLERANCE)
 
 
@@ -120,14 +122,11 @@ def _sparse_lines(stand: Stand, keys: str, *, is_uppercase: bool, goal: float) -
     sparse_lines.write(path, SPARSE_ROWS, is_uppercase=is_uppercase)
     task = f"{__name__}:sparse_cpu_seconds"
     seconds = child.run(task, environment=stand.bare_environment(), path=str(path), is_uppercase=is_uppercase)
-    row = Row(f"CPU time with {keys}", Unit.SECONDS, *seconds)
-    how = (
-        f"The files with optional keys have {SPARSE_ROWS:,} lines. Each of {sparse_lines.OPTIONAL_KEYS} strings and "
-        f"integers appears in {sparse_lines.SHARE_PRESENT:.0%} of the lines, as when an exporter leaves out nulls. The "
-        "other side passes each parsed line straight to the dataclass, and lowercases the keys only if it has to."
+    row = Row(f"With {keys}", Unit.SECONDS, *seconds)
+    figure = Figure.at_most(
+        f"CPU of `rows()` : `json.loads`, {keys}", round(row.ratio, 2), goal, unit="x", how=_JSON_METHOD
     )
-    figure = Figure.at_most(f"CPU of `rows()` : `json.loads`, {keys}", round(row.ratio, 2), goal, unit="x", how=how)
-    return figure.on_page(_JSON_LINES, row)
+    return figure.as_goal() if is_uppercase else figure.on_page(_JSON_LINES, row)
 
 
 def readme_cpu_seconds(path: str, rows: int) -> list[float]:

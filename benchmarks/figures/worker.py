@@ -1,15 +1,19 @@
-"""Compares the worker's message rate with the limits that SQS and DynamoDB latencies impose."""
+"""Compares the worker with a plain boto3 loop, and its rate with the limits that SQS and DynamoDB impose.
+
+With default settings, the worker handles one message at a time. The loop in `plain_programs` does the same: it receives
+ten messages, makes two conditional writes for each, and deletes them together.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from benchmarks import pairs, plain_programs
 from benchmarks.backlog import QUEUE_URL, WORKER, latencies, work_off
 from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS
 from benchmarks.figure import Figure
-from benchmarks.page_rows import Row, Section, Topic, Unit
-from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import KIB, SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
@@ -19,10 +23,18 @@ SLOWDOWN: Final = 15
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure a worker's messages per second, first at concurrency 100 and then on a FIFO queue with one group.
+    """Measure a worker's CPU time, and then its rate at concurrency 100 and on a FIFO queue with one group."""
+    stand.say("the worker and a plain loop")
+    commands = (WORKER, plain_programs.command("work"))
+    yield from pairs.features(
+        {
+            f"The worker, a message of {size} KiB": [
+                work_off(stand, command, 200, slowdown=1, size=size * KIB).cpu_seconds for command in commands
+            ]
+            for size in (1, 200)
+        }
+    )
 
-    The first run also counts SQS requests.
-    """
     stand.say("the worker at concurrency 100")
     run = work_off(stand, [*WORKER, "--concurrency", "100"], 1500, slowdown=SLOWDOWN)
     one_poller = SQS_MAX_BATCH_ENTRIES / (SQS_SECONDS * SLOWDOWN)
@@ -35,12 +47,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
     stand.say("one FIFO group")
     run = work_off(stand, WORKER, 400, slowdown=1, queue_url=f"{QUEUE_URL}.fifo")
     batch_seconds = SQS_SECONDS + SQS_MAX_BATCH_ENTRIES * 2 * DYNAMODB_SECONDS
-    how = (
-        f"The worker drains a backlog in a single message group; {latencies(1)}. The limit assumes no CPU time at all, "
-        "only the calls that must run in sequence: two inbox writes for each of ten messages, and one round trip to "
-        "SQS. The next receive is already waiting when the delete arrives, so those two calls overlap."
-    )
+    how = f"{latencies(1)}. The limit allows for two inbox writes per message, and one call to SQS per ten."
     name = "messages/s of a worker in one FIFO group : limit of sequential calls"
-    row = Row("Messages per second", Unit.RATE, run.rate, SQS_MAX_BATCH_ENTRIES / batch_seconds)
-    topic = Topic(Section.CONSUMING, "One FIFO group vs. the theoretical limit", "Limit")
-    yield Figure.at_least(name, round(row.ratio, 2), 0.7, unit="x", how=how).on_page(topic, row)
+    ratio = round(run.rate * batch_seconds / SQS_MAX_BATCH_ENTRIES, 2)
+    yield Figure.at_least(name, ratio, 0.7, unit="x", how=how).as_goal()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from benchmarks import runner
+from benchmarks import pairs, runner
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.request_counts import as_text
 from benchmarks.page_rows import Row, Section, Topic, Unit
@@ -18,8 +18,8 @@ from benchmarks.stand import Stand
 HOLDS = Figure.at_most("size", 4.0, 4.0, unit="MiB", how="by hand")
 BROKEN = Figure.at_most("size", 4.01, 4.0, unit="MiB", how="by hand")
 NOTED = Figure.noted("rate", 0.2, unit="x", how="by hand, too")
-TOPIC = Topic(Section.COST, "Size")
-MISSED = BROKEN.on_page(TOPIC, Row("Size", Unit.MEBIBYTES, 4.01))
+TOPIC = Topic(Section.COST, "Size", "Peer")
+MISSED = BROKEN.on_page(TOPIC, Row("Size", Unit.MEGABYTES, 4.01, 1))
 
 
 def test_a_figure_exactly_at_its_limit_passes() -> None:
@@ -57,11 +57,21 @@ def test_the_runner_exits_with_1_only_if_a_check_fails_or_a_measurement_is_missi
     [(Figure.at_most, 1.2, (1, 1.2, 1.21)), (Figure.at_least, 0.8, (1, 0.8, 0.79))],
 )
 def test_a_goal_with_a_second_limit_fails_the_run_only_beyond_that_limit(create, limit, values) -> None:
-    topic = Topic(Section.COST, "Price")
+    topic = Topic(Section.COST, "Price", "Peer")
     figures = [create("CPU", value, 1, unit="x", how="").on_page(topic).failing_beyond(limit) for value in values]
     assert [figure.passed for figure in figures] == [True, False, False]
     assert [figure.fails_the_run for figure in figures] == [False, False, True]
     assert [figure.limit for figure in figures] == [1, 1, limit]
+
+
+@pytest.mark.parametrize("bound, fails", [({"limit": 1.5}, True), ({"goal": 1.5}, False), ({"limit": 2}, False)])
+def test_a_pair_fails_the_run_only_beyond_its_limit(bound, fails) -> None:
+    assert pairs.figure("Work", [2, 1], TOPIC, how="", **bound).fails_the_run == fails
+
+
+def test_the_page_shows_the_worse_input_of_a_feature() -> None:
+    figures = pairs.features({"small": [3, 1], "large": [20, 10]})
+    assert [(figure.value, bool(figure.topic)) for figure in figures] == [(3, True), (2, False)]
 
 
 def test_every_benchmark_group_is_listed_in_the_readme() -> None:
@@ -131,7 +141,7 @@ def test_the_table_shows_value_limit_and_verdict() -> None:
     assert cells == [
         ["size", "4 MiB", "at most 4 MiB", "holds", "", "1"],
         ["size", "4.01 MiB", "at most 4 MiB", "BROKEN", "", "1"],
-        ["size", "4.01 MiB", "at most 4 MiB", "missed", "4 MiB", "1"],
+        ["size", "4.01 MiB", "at most 4 MiB", "missed", "4.01 MB : 1.00 MB", "1"],
         ["rate", "0.2 x", "-", "", "", "2"],
         ["memory", "not measured", "-", "BROKEN", "", "3"],
     ]

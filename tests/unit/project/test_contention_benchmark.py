@@ -5,19 +5,16 @@ from dataclasses import asdict, replace
 
 import pytest
 
-from benchmarks import child, page
+from benchmarks import child
 from benchmarks.contention import tables as tables_module
 from benchmarks.contention.comparison import Comparison
 from benchmarks.contention.queue import Queue
-from benchmarks.contention.run import SOURCE_ROOTS, Result, drain
+from benchmarks.contention.run import Result, drain
 from benchmarks.contention.tables import Tables
-from benchmarks.contention.workloads import CONTENDED, WORKLOADS
 from benchmarks.figure import BenchmarkError
 from benchmarks.figures.contention import figures_of
-from benchmarks.figures.partial_contention import RELEASE
 from benchmarks.stand import Stand
 from claim_check.spec.backoff import MIN_RECEIVE_COUNT
-from tests.releases.released_code import files_of
 
 DRAINED = Result(seconds=10, messages=9, left=0, calls=9, failed_deliveries=0, dead_letters=0, write_units=0, total=9)
 ADD = {
@@ -28,26 +25,21 @@ ADD = {
 }
 
 
-def figures_with(workload, backlog=DRAINED, **changes):
-    """Return the figures of a run in which only one workload differs from a good result."""
-    runs = []
-    for name in WORKLOADS:
-        result = DRAINED if name in CONTENDED else replace(DRAINED, seconds=2)
-        runs.append(Comparison(name, "four", replace(result, **changes) if name == workload else result, DRAINED))
-    return list(figures_of(runs, backlog))
+def figures_with(workload, **changes):
+    """Return the figures of a quick run, and of one with these changes."""
+    results = (replace(DRAINED, seconds=2), replace(DRAINED, **changes))
+    return list(figures_of([Comparison(workload, "four", result, DRAINED) for result in results]))
 
 
 @pytest.mark.parametrize(
     "workload, changes, missed, broken",
     [
-        ("add", {"seconds": 15}, 0, 0),
-        ("add", {"seconds": 20}, 1, 0),
-        ("add", {"seconds": 21}, 1, 1),
-        ("add", {"left": 1}, 1, 1),
-        ("add", {"dead_letters": 1}, 1, 1),
-        ("rare-postgres", {"seconds": 10}, 1, 1),
-        ("add", {"backlog": replace(DRAINED, dead_letters=1)}, 1, 1),
-        ("add", {"backlog": replace(DRAINED, left=1)}, 1, 1),
+        ("get-put", {"seconds": 15}, 0, 0),
+        ("get-put", {"seconds": 20}, 1, 0),
+        ("get-put", {"seconds": 21}, 1, 1),
+        ("get-put", {"left": 1}, 1, 1),
+        ("get-put", {"dead_letters": 1}, 1, 1),
+        ("rare-dynamodb", {"seconds": 10}, 1, 1),
     ],
 )
 def test_a_run_fails_beyond_its_limit_or_with_unprocessed_messages(workload, changes, missed, broken):
@@ -55,18 +47,15 @@ def test_a_run_fails_beyond_its_limit_or_with_unprocessed_messages(workload, cha
     assert (sum(not one.passed for one in figures), sum(one.fails_the_run for one in figures)) == (missed, broken)
 
 
-def test_the_page_shows_the_worst_run_of_each_kind(tmp_path):
-    (tmp_path / "images").mkdir()
-    page.write(figures_with("get-put", seconds=18), tmp_path)
-    rows = [line for line in (tmp_path / "benchmarks.md").read_text().splitlines() if line.startswith("| Time")]
-    assert [row.split(" | ")[1:3] for row in rows] == [[f"{time}.00 s", "10.00 s"] for time in (10, 10, 18, 2)]
+def test_the_page_shows_the_worst_run():
+    assert [row.ratio for figure in figures_with("get-put", seconds=18) for row in figure.rows] == [1.8]
 
 
 @pytest.mark.parametrize("total", [8, 10])
 def test_a_wrong_total_is_an_error(monkeypatch, total):
     monkeypatch.setattr(child, "run", lambda *_, **__: asdict(replace(DRAINED, total=total)))
     with pytest.raises(BenchmarkError, match=f"{total}, not to 9"):
-        drain(Stand(), "add", "lambda", messages=9, limit_seconds=1)
+        drain(Stand(), "get-put", "lambda", messages=9, limit_seconds=1)
 
 
 def test_a_message_returns_after_its_delay_until_the_redrive_policy_moves_it():
@@ -111,9 +100,3 @@ def test_competing_consumers_drain_a_backlog(workload, setting):
 @pytest.mark.slow
 def test_a_run_ends_at_its_time_limit():
     assert drain(Stand(), "get-put", "lambda", messages=500, limit_seconds=0).left > 0
-
-
-@pytest.mark.slow
-def test_the_release_to_compare_with_can_drain_a_backlog():
-    checkout = files_of(RELEASE, *SOURCE_ROOTS)
-    assert drain(Stand(), "orders", "worker", messages=3, limit_seconds=120, checkout=checkout).total == 3
