@@ -15,7 +15,6 @@ from claim_check_cdk.buckets.buckets import make_bucket as make_bucket  # public
 from claim_check_cdk.buckets.extended_client import ExtendedClientBucket, ForeignMessages
 from claim_check_cdk.buckets.payload_bucket import PayloadBucket
 from claim_check_cdk.extensions.dashboard import PipelineDashboard, ServiceDashboard
-from claim_check_cdk.extensions.dlq_monitor import ArchiveOptions, DlqMonitor
 from claim_check_cdk.extensions.ledger_table import LedgerTable
 from claim_check_cdk.extensions.outbox import Outbox
 from claim_check_cdk.extensions.outbox_table import OutboxTable
@@ -30,6 +29,7 @@ from claim_check_cdk.functions.sizing import Sizing
 from claim_check_cdk.monitoring.alarm_topic import AlarmTopic
 from claim_check_cdk.monitoring.pipeline_alarms import PipelineAlarms
 from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
+from claim_check_cdk.pipeline.dlq_monitor import ArchiveOptions, DlqMonitor
 from claim_check_cdk.pipeline.producer_function import ProducerFunction
 from claim_check_cdk.queues.message_queue import FifoOptions, MessageQueue
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms

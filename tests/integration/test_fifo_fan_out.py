@@ -1,4 +1,7 @@
-"""On the emulator, one FIFO topic feeds an ordered consumer and an unordered one, and both can dead-letter."""
+"""On the emulator, one FIFO topic feeds an ordered consumer and an unordered one, and both can dead-letter.
+
+The ordered one keeps its dead letters for 30 days, so it has an archive.
+"""
 
 import json
 import shutil
@@ -7,6 +10,7 @@ import textwrap
 import pytest
 
 from claim_check import Event, Producer
+from claim_check.settings import DeadLetterSettings
 from claim_check_ops.cli.init import PROJECT
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
@@ -29,6 +33,8 @@ ledger = ClaimCheckPipeline(
     handler_environment={"INVOICES_TABLE": table.table_name},
     fifo=FifoOptions(on_poison="dead-letter"),
     event_types=["Booked"],
+    dead_letter_retention=cdk.Duration.days(30),
+    access_logs_bucket=self.node.find_child("AccessLogs").bucket,
     bucket=pipeline.bucket,
     alarm_topic=alarm_topic,
 )
@@ -50,6 +56,17 @@ def handle(message, tx):
     append = "SET numbers = list_append(if_not_exists(numbers, :none), :new)"
     tx.update(table, {"pk": os.environ["CLAIM_CHECK_CONSUMER"]}, append, values={":none": [], ":new": [number]})
 """
+
+
+def archive_everything(aws):
+    """Run the only monitor, with a setting that archives dead letters after a second."""
+    (monitor,) = (one for one in aws.lambda_.list_functions()["Functions"] if one["Handler"].endswith("dead_letters"))
+    variables = monitor["Environment"]["Variables"] | {DeadLetterSettings.variable("archive_after_seconds"): "1"}
+    aws.lambda_.update_function_configuration(
+        FunctionName=monitor["FunctionName"], Environment={"Variables": variables}
+    )
+    answer = aws.lambda_.invoke(FunctionName=monitor["FunctionName"], Payload=b"{}")
+    assert not answer.get("FunctionError"), answer["Payload"].read()
 
 
 def test_an_ordered_consumer_works_beside_an_unordered_one(tmp_path):
@@ -76,10 +93,10 @@ def test_an_ordered_consumer_works_beside_an_unordered_one(tmp_path):
             assert listed.returncode == 0, listed.stderr
             return [one["messageId"] for one in json.loads(listed.stdout)["messages"]]
 
-        def group_of_dead_letter(pipeline):
+        def groups_in_dlq(pipeline):
             (url,) = (url for url in aws.sqs.list_queues()["QueueUrls"] if f"{pipeline}QueueDeadLetter" in url)
-            (message,) = aws.sqs.receive_message(QueueUrl=url, AttributeNames=["All"])["Messages"]
-            return message["Attributes"].get("MessageGroupId")
+            received = aws.sqs.receive_message(QueueUrl=url, AttributeNames=["All"], VisibilityTimeout=0)
+            return [message["Attributes"].get("MessageGroupId") for message in received.get("Messages", [])]
 
         with command_environment(aws):
             producer = Producer.from_stack("Invoices", topic="Bookings")
@@ -91,5 +108,8 @@ def test_an_ordered_consumer_works_beside_an_unordered_one(tmp_path):
         assert booked()["ledger"] == [0, 1, 2, 4, 5]
         assert sorted(booked()["invoices"]) == [0, 1, 2, 4, 5]
         assert dead_letters("ledger") == dead_letters("invoices") == ["b-3"]
-        assert group_of_dead_letter("Ledger") == "acme#cash"
-        assert group_of_dead_letter("Pipeline") is None
+        assert groups_in_dlq("Ledger") == ["acme#cash"]
+        assert groups_in_dlq("Pipeline") == [None]
+
+        wait_until(lambda: archive_everything(aws) or not groups_in_dlq("Ledger"), what="an empty DLQ")
+        assert dead_letters("ledger") == ["b-3"]

@@ -6,8 +6,8 @@ from aws_cdk import aws_dynamodb as dynamodb
 
 from claim_check_cdk import ClaimCheckPipeline, DomainTable
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
-from claim_check_ops.local.cloudformation import deploy_assembly, describe
 from claim_check_ops.local.embedded_aws import EmbeddedAws
+from tests.support.cloudformation import deploy_assembly, describe
 from tests.support.deployed import run_command
 from tests.support.pages import EXAMPLES
 from tests.support.projects import SHARED_BUILDS

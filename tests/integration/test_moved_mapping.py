@@ -8,9 +8,9 @@ import pytest
 
 from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.discovery import start_check
-from claim_check_ops.local.cloudformation import deploy_assembly
 from claim_check_ops.local.edits import function_sources
 from claim_check_ops.local.inside.saved_code import SOURCES
+from tests.support.cloudformation import deploy_assembly
 from tests.support.deployed import run_command
 
 pytestmark = pytest.mark.integration

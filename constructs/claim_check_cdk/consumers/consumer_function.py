@@ -13,9 +13,7 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct, IConstruct
 
 from claim_check.settings import memory_for_payloads
-from claim_check.spec.limits import (
-    MIB,
-)
+from claim_check.spec.limits import MIB
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.tokens import known, known_seconds
 from claim_check_cdk.base.validation import Mistakes
@@ -38,6 +36,7 @@ def check_function(
     mistakes: Mistakes, consumer: QueueConsumer, function: lambda_.IFunction, store: PostgresStore | None
 ) -> None:
     """Report a function that doesn't suit the pipeline. The template rules check its memory and storage."""
+    consumer.check_size(mistakes, in_lambda=True)
     path = f"'{function.node.path}'"
     if function.role is None:
         fix = "import it with lambda_.Function.from_function_attributes(..., role=...)"
@@ -61,13 +60,11 @@ def check_function(
         limit = f"must have the pipeline's timeout of {expected} s, which determines the queue's visibility timeout"
         fix = "change the function, or pass timeout to the pipeline"
         mistakes.add("function", f"timeout {seconds:.15g} s", limit, fix)
+    _note_unused_size(consumer, cfn_function, path)
 
 
-def note_unused_size(consumer: QueueConsumer, function: lambda_.IFunction) -> None:
+def _note_unused_size(consumer: QueueConsumer, cfn_function: lambda_.CfnFunction, path: str) -> None:
     """Add a note if a function has more memory or storage than the pipeline assumes by default."""
-    cfn_function = function.node.default_child
-    if not isinstance(cfn_function, lambda_.CfnFunction):
-        return
     size = consumer.size
     memory = known(cfn_function.memory_size) or 0
     temp = known(getattr(cfn_function.ephemeral_storage, "size", None)) or 0
@@ -81,7 +78,7 @@ def note_unused_size(consumer: QueueConsumer, function: lambda_.IFunction) -> No
             consumer.scope,
             "unused-memory",
             f"Payloads can use only {memory_for_payloads(size.memory_mib) // MIB} MiB of memory and {size.temp_mib} "
-            f"MiB of temporary storage, although '{function.node.path}' is larger. To let them use the rest, pass "
+            f"MiB of temporary storage, although {path} is larger. To let them use the rest, pass "
             f"{' and '.join(arguments)} to the pipeline too.",
         )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final, cast
 
@@ -23,13 +23,15 @@ from claim_check.spec.limits import (
     WORKER_VISIBILITY_SECONDS,
 )
 from claim_check_cdk.base.acknowledgements import acknowledge
-from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.findings import report, report_at_synth
 from claim_check_cdk.base.tokens import is_token, known_bytes, known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe
+from claim_check_cdk.consumers.event_source import other_mappings
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer, check_handler_name
 from claim_check_cdk.functions.claim_check_function import is_for_emulator, make_log_group
 from claim_check_cdk.functions.sizing import ConsumerSize, fix_for_size, ways_to_need_less
 from claim_check_cdk.monitoring.alarm_set import MESSAGES_VISIBLE, PERIOD_SECONDS, queue_metrics
+from claim_check_cdk.routes.route_order import deploy_before_routes
 from claim_check_cdk.rules.parts import check_policies_at_synth
 from claim_check_cdk.stores.exclusive import consume_alone
 from claim_check_cdk.stores.postgres_store import PostgresStore
@@ -69,11 +71,7 @@ _COOLDOWN_MINUTES: Final = 5
 
 
 class FargateWorker:
-    """Validates a service against a pipeline, and then adds the worker's container to it.
-
-    Attributes:
-        size: The memory budget, storage budget, and concurrency that fit the task.
-    """
+    """Validates a service against a pipeline, sizes the consumer for its task, and adds the worker's container."""
 
     def __init__(
         self,
@@ -114,6 +112,7 @@ class FargateWorker:
         mistakes.raise_all()
         fix = "leave handler out of the pipeline, and add one consumer"
         consume_alone(consumer.scope, consumer.queue.queue, fix=fix)
+        consumer.size = self.size
 
     def _memory_mib(self, mistakes: Mistakes) -> int:
         """Return the worker's share of the task's memory."""
@@ -240,7 +239,15 @@ class FargateWorker:
             _scale_on_backlog(
                 scope, self._service, queue, min_tasks=self._min_tasks, max_tasks=self._max_tasks, records=records
             )
+        deploy_before_routes(self._consumer.scope, self._task.task_role, self._cfn_service)
         return container
+
+    def check_is_only_reader(self, *, unless: Callable[[], bool]) -> None:
+        """Report at synthesis the event source mappings that compete with the worker."""
+        queue = self._consumer.queue.queue
+        report_at_synth(
+            self._consumer.scope, "second-consumer", lambda: () if unless() else other_mappings(self._service, queue)
+        )
 
     def _command(self) -> list[str]:
         command = ["--handler", self._handler, "--health-file", HEALTH_FILE, "--grace", str(self._grace)]

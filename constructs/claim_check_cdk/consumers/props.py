@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 from aws_cdk import Duration, Size
 from aws_cdk import aws_kms as kms
@@ -14,8 +15,10 @@ from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 
 from claim_check.settings import PayloadAccess
-from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS
+from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS, SQS_MAX_RETENTION_SECONDS
 from claim_check_cdk.base.arguments import Default
+from claim_check_cdk.base.durations import DAY
+from claim_check_cdk.base.tokens import known_seconds
 from claim_check_cdk.functions.function_options import FunctionProps
 from claim_check_cdk.parts import PipelineQueue
 from claim_check_cdk.queues.message_queue import FifoOptions
@@ -77,7 +80,7 @@ class HandlerProps(FunctionProps, total=False):
     """A customer managed KMS key for the bucket, queues, and table that the construct creates. By default, each service
     uses its own keys."""
     access_logs_bucket: s3.IBucket | None
-    """Where to send server access logs for the bucket that the construct creates. By default, access isn't logged."""
+    """Where to send server access logs for the buckets that the construct creates. By default, access isn't logged."""
     log_tracebacks: Annotated[bool, Default(value=False)]
     """Whether to log errors with their messages and tracebacks, which can contain payload data. By default, logs show
     only an error's type and frames."""
@@ -102,7 +105,10 @@ class ConsumerProps(HandlerProps, total=False):
     keeps one. If ``retry_for`` needs more, synthesis tells you what to pass. For an imported queue, pass its actual
     retention; otherwise 14 days is assumed."""
     dead_letter_retention: Duration | None
-    """How long the DLQ keeps a message. Defaults to 14 days, the SQS maximum."""
+    """How long a dead-lettered message is kept. Defaults to 14 days, the SQS maximum. A longer period creates
+    ``dlq_monitor``, which moves messages to an archive in S3 before the DLQ deletes them, and keeps them there for this
+    period. Going back to 14 days or less removes the monitor and shortens the payloads' retention, so redrive the
+    archived messages first."""
     max_batching_window: Duration | None
     """How long Lambda waits to fill a batch, up to 5 minutes. For standard queues only. By default, Lambda doesn't
     wait. A window turns on threads."""
@@ -127,3 +133,9 @@ class ConsumerProps(HandlerProps, total=False):
     enough memory for the worst case, in which all concurrent messages have payloads of the maximum size. ``file``
     reserves temporary storage in the same way. With ``none``, the handler gets no payloads, and a pipeline's function
     has no permission to read them."""
+
+
+def archive_days(props: Mapping[str, Any]) -> int:
+    """Return ``dead_letter_retention`` in whole days if it's longer than SQS allows, and otherwise zero."""
+    seconds = known_seconds(props.get("dead_letter_retention")) or 0
+    return math.ceil(seconds / DAY) if seconds > SQS_MAX_RETENTION_SECONDS else 0

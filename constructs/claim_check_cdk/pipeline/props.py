@@ -18,7 +18,7 @@ from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.buckets.buckets import check_names
 from claim_check_cdk.buckets.extended_client import ForeignMessages, check_foreign
 from claim_check_cdk.consumers.event_source import check_event_source_options
-from claim_check_cdk.consumers.props import ConsumerProps
+from claim_check_cdk.consumers.props import ConsumerProps, archive_days
 from claim_check_cdk.parts import PipelineBucket, PipelineInbox, PipelineQueue
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
@@ -125,7 +125,7 @@ def check_props(
     if props.get("store") is not None and props.get("inbox") is not None:
         fix = "pass only one of them. Keep the one that is deployed, or the consumer forgets its completed events"
         mistakes.add("inbox", "given", "cannot be combined with store", fix)
-    if props.get("bucket") is not None:
+    if props.get("bucket") is not None and not archive_days(props):
         mistakes.refuse_unused("bucket", {"access_logs_bucket": props.get("access_logs_bucket")})
 
 

@@ -39,19 +39,12 @@ class BucketEvents(Construct):
     """The EventBridge rules for selected keys in a bucket, and a queue for the events that they can't deliver.
 
     Attributes:
-        bucket: The bucket to watch.
-        seen: The watched bucket as this stack sees it. Take the bucket's name and ARN from this object. It's usually
-            ``bucket`` itself. If ``bucket`` is in another stack, `_refer_by_name` may import it by name instead, to
-            avoid a cross-stack reference.
-        filters: The key filters that have been passed to `select`.
+        seen: The bucket to take the name and ARN from. See `_refer_by_name`.
         undelivered: The queue that keeps undelivered events for 14 days.
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, bucket: s3.IBucket, queue: sqs.IQueue) -> None:
-        """Create an EventBridge rule that sends the bucket's events to the queue, without an event pattern yet.
-
-        Call `select` afterward. It sets the pattern, and adds more rules if the key filters don't fit in one rule.
-        """
+        """Create a rule without an event pattern. Call `select` afterward."""
         super().__init__(scope, construct_id)
         self.bucket = bucket
         self.filters: list[KeyFilter] = []
@@ -74,10 +67,7 @@ class BucketEvents(Construct):
         validate_at_synth(self, lambda: check_access_logs(self._source, self.filters))
 
     def select(self, keys: KeyFilter, *, fair_tenant: str | None = None) -> None:
-        """Add a key filter, so that events for matching keys are routed to the queue.
-
-        For a fair queue, pass the tenant that the keys belong to as ``fair_tenant``.
-        """
+        """Route the events for these keys to the queue. On a fair queue, ``fair_tenant`` is their message group."""
         self.filters.append(keys)
         if fair_tenant is not None:
             self._fair_tenants[keys] = fair_tenant
@@ -101,13 +91,11 @@ class BucketEvents(Construct):
             yield from check_name(bucket, bucket.templates.value_of(self.bucket, self.seen.bucket_name))
 
     def _check_later_notifications(self) -> list[str]:
-        if not has_cdk_notifications(self.bucket):
-            return []
         refusal = (
             f"bucket = '{self.bucket.node.path}': its other notifications must be added before load_from(), or their "
             "custom resource turns EventBridge off again. Fix: call add_event_notification() first."
         )
-        return [refusal]
+        return [refusal] if has_cdk_notifications(self.bucket) else []
 
 
 def _acknowledge_handler(stack: Stack) -> None:

@@ -4,18 +4,8 @@ The app doesn't depend on this package. To the constructs and the runtime librar
 """
 
 from claim_check_ops.local.cdk_cli import CdkCli, CdkCliError
-from claim_check_ops.local.cloudformation import DeployedStack, DeploymentError, deploy_assembly
 from claim_check_ops.local.embedded_aws import EmbeddedAws
 from claim_check_ops.local.installation import EmbeddedAwsError
 from claim_check_ops.local.waiting import wait_until
 
-__all__ = [
-    "CdkCli",
-    "CdkCliError",
-    "DeployedStack",
-    "DeploymentError",
-    "EmbeddedAws",
-    "EmbeddedAwsError",
-    "deploy_assembly",
-    "wait_until",
-]
+__all__ = ["CdkCli", "CdkCliError", "EmbeddedAws", "EmbeddedAwsError", "wait_until"]

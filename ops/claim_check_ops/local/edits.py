@@ -13,11 +13,12 @@ import re
 import warnings
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check_ops.local.cloudformation import describe
+from botocore.exceptions import ClientError
+
 from claim_check_ops.local.inside.saved_code import SOURCES, Stamp, saved_files, stamps
 from claim_check_ops.shell.aws import listed
 
@@ -150,7 +151,12 @@ _LIBRARY: Final = "claim_check"
 
 def function_sources(aws: EmbeddedAws, assembly: Path) -> dict[str, dict[str, str]]:
     """For each deployed function with user code, map its source folders to their paths inside its bundle."""
-    stack_named = cache(partial(describe, aws))
+
+    @cache
+    def physical_ids(stack: str) -> dict[str, str]:
+        resources = listed(aws.cloudformation, "list_stack_resources", "StackResourceSummaries", StackName=stack)
+        return {resource["LogicalResourceId"]: resource.get("PhysicalResourceId", "") for resource in resources}
+
     functions = {}
     for stack_name, metadata in _stacks(assembly):
         logical_ids = _of_type(metadata, _LOGICAL_ID)
@@ -158,24 +164,24 @@ def function_sources(aws: EmbeddedAws, assembly: Path) -> dict[str, dict[str, st
             own = {folder: place for folder, place in folders.items() if place != _LIBRARY}
             if not own:
                 continue
-            with suppress(LookupError):  # the function isn't deployed
+            with suppress(LookupError, ClientError):  # the function or its stack isn't deployed
                 name = stack_name
                 for resource in (*_nested_stacks(path, logical_ids), f"{path}/Function/Resource"):
-                    name = stack_named(name).resources[logical_ids[resource]]
+                    name = physical_ids(name)[logical_ids[resource]]
                 functions[name] = own
     return functions
 
 
 def _stacks(assembly: Path) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield each stack's name and its construct metadata keyed by path. Stacks inside stages are included."""
-    for artifact_id, artifact in _read(assembly / "manifest.json").get("artifacts", {}).items():
+    for artifact_id, artifact in json.loads((assembly / "manifest.json").read_bytes()).get("artifacts", {}).items():
         properties = artifact.get("properties", {})
         if artifact["type"] == "cdk:cloud-assembly":
             yield from _stacks(assembly / properties["directoryName"])
         elif artifact["type"] == "aws:cloudformation:stack":
             metadata = artifact.get("metadata", {})
             if file := artifact.get("additionalMetadataFile"):
-                for path, entries in _read(assembly / file).items():
+                for path, entries in json.loads((assembly / file).read_bytes()).items():
                     metadata.setdefault(path, []).extend(entries)
             yield properties.get("stackName", artifact_id), metadata
 
@@ -192,7 +198,3 @@ def _nested_stacks(path: str, logical_ids: Mapping[str, str]) -> Iterator[str]:
 
 def _of_type(metadata: Mapping[str, Any], kind: str) -> dict[str, Any]:
     return {path: entry["data"] for path, entries in metadata.items() for entry in entries if entry["type"] == kind}
-
-
-def _read(file: Path) -> Any:
-    return json.loads(file.read_bytes())

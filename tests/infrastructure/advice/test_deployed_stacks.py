@@ -293,10 +293,9 @@ def test_alarms_and_a_partner_share_the_topics_deployed_policy():
     assert rules_of(after) == set()
 
 
-@pytest.mark.parametrize("argument", ["retention", "dead_letter_retention"])
-def test_a_retention_beyond_the_sqs_limit_leads_to_an_audit_term_that_replaces_nothing(argument):
-    with pytest.raises(InvalidSettingsError, match=rf"{argument} = 365 d.*RetentionTerms\(audit="):
-        pipeline(new_stack(), **{argument: Duration.days(365)})
+def test_a_retention_beyond_the_sqs_limit_leads_to_an_audit_term_that_replaces_nothing():
+    with pytest.raises(InvalidSettingsError, match=r"retention = 365 d.*RetentionTerms\(audit="):
+        pipeline(new_stack(), retention=Duration.days(365))
     before, after = new_stack(), new_stack()
     pipeline(before)
     pipeline(after, retention_terms=RetentionTerms(audit=Duration.days(365)))

@@ -35,10 +35,12 @@ from claim_check_cdk.buckets.buckets import (
     make_bucket,
     refuse_unconditional_writes,
 )
+from claim_check_cdk.consumers.props import archive_days
 from claim_check_cdk.functions.function_options import ExtensionProps, function_arguments
 from claim_check_cdk.monitoring.alarm_set import (
     AlarmSet,
     Rule,
+    consumer_props_of,
     queue_metrics,
     unique_service_name,
 )
@@ -67,6 +69,12 @@ _DEFAULT_MARGIN_DIVISOR: Final = 7
 _RUNS_IN_MARGIN: Final = 4
 _DAYS_TO_REDRIVE: Final = 3
 _ARCHIVED: Final = f"{ARCHIVE_PREFIX}*"
+_ONE_EACH: Final = "use one DlqMonitor per DLQ, and give each queue its own DLQ"
+_KEEP_MONITOR: Final = (
+    "a dead_letter_retention over 14 days creates a DlqMonitor too. If your own is deployed, keep that monitor, "
+    "because removing it orphans its archive: leave dead_letter_retention out, and give the monitor "
+    f"archive=ArchiveOptions(keep=…). Otherwise, {_ONE_EACH}"
+)
 _REASON: Final = "Keys contain message ids, so archived messages are named by their prefix."
 
 
@@ -98,7 +106,7 @@ class ArchiveOptions:
 class DlqMonitor(Construct):
     """Reports on dead-lettered messages and stuck events, and can archive messages before SQS deletes them.
 
-    ::
+    A pipeline or an ingest creates one for you if its ``dead_letter_retention`` is over 14 days. Otherwise::
 
         name = pipeline.consumer_name
         monitor = DlqMonitor(
@@ -165,7 +173,7 @@ class DlqMonitor(Construct):
         mistakes = Mistakes(describe(self))
         _check_arguments(mistakes, times, has_dlq=bool(dlq), has_inbox=bool(inbox), has_archive=bool(archive))
         if dlq is not None:
-            consume_alone(self, dlq, fix="use one DlqMonitor per DLQ, and give each queue its own DLQ")
+            consume_alone(self, dlq, fix=_KEEP_MONITOR if archive_days(consumer_props_of(self, queue)) else _ONE_EACH)
         report_at_synth(self, "monitored-consumer", partial(_mismatches, queue, consumer_name, inbox))
 
         self.service = self._service_name(queue.queue, consumer_name)

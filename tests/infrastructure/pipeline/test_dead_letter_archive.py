@@ -1,0 +1,114 @@
+"""A ``dead_letter_retention`` of more than 14 days creates an archive."""
+
+import pytest
+from aws_cdk import Duration
+from aws_cdk import aws_kms as kms
+from aws_cdk import aws_s3 as s3
+from aws_cdk.assertions import Template
+
+from claim_check.settings import DeadLetterSettings
+from claim_check_cdk import (
+    AccessLogBucket,
+    AlarmTopic,
+    ArchiveOptions,
+    ClaimCheckPipeline,
+    DlqMonitor,
+    FifoOptions,
+    InvalidSettingsError,
+    MessageQueue,
+    S3Ingest,
+)
+from tests.support.templates import (
+    HANDLER,
+    PACKAGE,
+    findings,
+    imported_queue,
+    new_stack,
+    resources,
+    unbundled_stack,
+    without_function,
+)
+
+MONTH = Duration.days(30)
+
+
+def settings_of(monitor, template):
+    logical_id = monitor.function.stack.get_logical_id(monitor.function.node.default_child)
+    variables = resources(template, "AWS::Lambda::Function")[logical_id]["Environment"]["Variables"]
+    return lambda field: variables[DeadLetterSettings.variable(field)]
+
+
+def hardened(stack):
+    return {
+        "dead_letter_retention": MONTH,
+        "encryption_key": kms.Key(stack, "Key", enable_key_rotation=True),
+        "access_logs_bucket": AccessLogBucket(stack, "Logs").bucket,
+        "alarm_topic": AlarmTopic(stack, "Alarms").topic,
+    }
+
+
+def test_the_archive_has_the_key_topic_and_names_of_its_pipeline_and_passes_cdk_nag():
+    stack = unbundled_stack()
+    options = hardened(stack)
+    first = ClaimCheckPipeline(stack, "Orders", consumer_name="orders", **options)
+    ClaimCheckPipeline(stack, "Audit", bucket=first.bucket, **options)  # Its access logs are for the archive.
+    template = Template.from_stack(stack)
+
+    setting = settings_of(first.dlq_monitor, template)
+    assert (setting("consumer"), setting("service")) == ("orders", first.service)
+    assert int(setting("archive_keep_seconds")) == MONTH.to_seconds()
+    assert int(setting("dlq_retention_seconds")) == Duration.days(14).to_seconds()
+    assert first.dlq_monitor.archive_bucket.encryption_key.key_arn == options["encryption_key"].key_arn
+    alarms = [one for name, one in resources(template, "AWS::CloudWatch::Alarm").items() if "DlqMonitor" in name]
+    assert {str(one["AlarmActions"]) for one in alarms} == {str([stack.resolve(options["alarm_topic"].topic_arn)])}
+    assert findings(stack) == []
+
+
+def test_an_ingest_creates_the_archive_too():
+    stack = unbundled_stack()
+    options = hardened(stack)
+    bucket = s3.Bucket.from_bucket_name(stack, "Files", "files")
+    code = {"apply_put": HANDLER, "apply_delete": HANDLER, "handler_package": PACKAGE}
+    ingest = S3Ingest(stack, "Ingest", bucket=bucket, manage_notifications=False, **code, **options)
+    assert settings_of(ingest.dlq_monitor, Template.from_stack(stack))("service") == ingest.service
+    assert ingest.queue.retention_plan().archive >= MONTH.to_seconds()
+    assert findings(stack) == []
+
+
+@pytest.mark.parametrize("hours, days", [(14 * 24, 39), (14 * 24 + 1, 55), (30 * 24, 70)])
+def test_payloads_and_inbox_rows_outlast_the_archive(hours, days):
+    stack = new_stack()
+    made = without_function(stack, dead_letter_retention=Duration.hours(hours))
+    template = Template.from_stack(stack)
+    assert (made.dlq_monitor is None) == (days == 39)
+    assert made.bucket.retention_plan().days == days
+    assert int(stack.resolve(made.inbox.ttl_text)) == Duration.days(days).to_seconds()
+    assert resources(template, "AWS::CloudWatch::Alarm") == {}  # The pipeline has alarms=False.
+
+
+def test_the_archive_is_retained_if_the_period_is_lowered_later():
+    stack = new_stack()
+    without_function(stack, dead_letter_retention=MONTH)
+    buckets = Template.from_stack(stack).find_resources("AWS::S3::Bucket")
+    assert [one["DeletionPolicy"] for name, one in buckets.items() if "DlqMonitor" in name] == ["RetainExceptOnCreate"]
+
+
+def test_a_queue_without_a_dlq_of_this_app_is_rejected():
+    stack = new_stack()
+    with pytest.raises(InvalidSettingsError, match=r"dead_letter_retention = 30 d: .*imported DLQ.*add a DlqMonitor"):
+        without_function(stack, dead_letter_retention=MONTH, dead_letter_queue=imported_queue(stack))
+    with pytest.raises(InvalidSettingsError, match="dead_letter_retention = 30 d: needs a DLQ"):
+        without_function(new_stack(), dead_letter_retention=MONTH, fifo=FifoOptions(on_poison="block"))
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_beside_a_monitor_the_error_says_to_keep_that_monitor(order):
+    stack = new_stack()
+    queue = MessageQueue(stack, "Queue", function_timeout=Duration.minutes(3))
+    first, second = [
+        lambda: without_function(stack, queue=queue, dead_letter_retention=MONTH),
+        lambda: DlqMonitor(stack, "Monitor", queue=queue, consumer_name="Tested", archive=ArchiveOptions()),
+    ][::order]
+    first()
+    with pytest.raises(InvalidSettingsError, match="keep that monitor, because removing it orphans its archive"):
+        second()
