@@ -45,10 +45,12 @@ class ForeignMessages:
         any_tenant: Whether claims from any tenant can point under a prefix that has no ``{tenant}``. You're then
             trusting the producer to name the right tenant for each key.
         content_type: The content type for messages that don't specify one. Defaults to ``text/plain; charset=utf-8``.
+        id_field: The top-level field that holds each event's ID, for a producer that sends plain JSON objects. The
+            whole body is then the payload.
         decode: Your decoder for any other message format, as ``package.module:function`` in the handler's package. It
             takes a `claim_check.foreign.RawMessage` and returns a `claim_check.foreign.Decoded` or None.
         detect_formats: Whether to recognize hand-written claims, CloudEvents, and EventBridge events. On by default,
-            unless the pipeline accepts plain bodies.
+            unless the pipeline accepts plain bodies or has an ``id_field``.
         allow_unverified: Whether to accept messages that have no ID and no checksum, like those from Amazon's Extended
             Clients.
         plain_bodies: With ``allow_unverified``, whether to treat a body in no known format as a small payload. Pass
@@ -62,6 +64,7 @@ class ForeignMessages:
     prefix: str = ""
     any_tenant: bool = False
     content_type: str | None = None
+    id_field: str | None = None
     decode: str | None = None
     detect_formats: bool | None = None
     allow_unverified: bool = False
@@ -81,6 +84,7 @@ class ForeignMessages:
             "plain_bodies": self.plain_bodies,
             "content_type": self.content_type or None,
             "any_tenant": self.any_tenant or None,
+            "id_field": self.id_field,
             "decode": self.decode,
             "detect_formats": self.detect_formats,
         }
@@ -131,6 +135,7 @@ def check_foreign(
     mistakes.require(
         foreign.event_version >= 1, "foreign.event_version", foreign.event_version, "must be 1 or more", "leave it out"
     )
+    mistakes.require(foreign.id_field != "", "foreign.id_field", "", "must name a field", 'pass a name such as "id"')
     if event_types is not None and foreign.event_type is not None and not is_token(foreign.event_type):
         mistakes.require(
             foreign.event_version in event_types.get(foreign.event_type, ()),

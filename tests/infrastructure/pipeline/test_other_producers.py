@@ -65,3 +65,9 @@ def test_unused_options_for_an_external_producer_are_omitted_from_the_settings()
     assert ForeignMessages(tenant_id="t-1", event_type="A").settings().keys() == {
         *("tenant_id", "event_type", "event_version", "buckets", "allow_unverified", "plain_bodies")
     }
+
+
+def test_the_id_field_reaches_the_consumers_settings():
+    stack = make_stack()
+    ClaimCheckPipeline(stack, "Pipeline", **HANDLER, foreign=ForeignMessages(id_field="orderId"))
+    assert '"id_field":"orderId"' in str(resources(Template.from_stack(stack), "AWS::Lambda::Function"))
