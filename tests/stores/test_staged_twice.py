@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from io import BytesIO
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import psycopg
 import pytest
@@ -410,7 +410,7 @@ def test_a_duplicate_outbox_event_fails_an_s3_ingest_handler_only_if_it_also_wri
         if writes:
             tx.put(ROWS, {"id": "a"})
 
-    result = run_ingest(put, put, ("a", b"1"))
+    result = run_ingest(put, lambda _change, _tx: None, ("a", b"1"))
     assert (result.dead_lettered, result.writes) == ("AlreadyStaged" if writes else None, [])
 
 
@@ -430,6 +430,35 @@ def test_all_events_are_checked_with_one_read(store, monkeypatch):
         assert [one.message_id for one in store.outbox.stage_many(map(event, names), tx)] == names
         assert read.call_count == 1
     assert store.staged() == names
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("group_id", [None, "g"])
+def test_postgres_inserts_all_events_in_order_with_one_call(database, monkeypatch, group_id):
+    store = Postgres(database)
+    names = [f"e-{number:02}" for number in reversed(range(20))]
+    events = [Event.json(1, event_type="Booked", tenant_id="t-1", message_id=name, group_id=group_id) for name in names]
+    calls = []
+    for method in ("execute", "executemany"):
+        spy = create_autospec(getattr(psycopg.Cursor, method), side_effect=getattr(psycopg.Cursor, method))
+        monkeypatch.setattr(psycopg.Cursor, method, spy)
+        calls.append(spy.call_args_list)
+    with store.outbox.transaction() as tx:
+        store.outbox.stage_many(events, tx)
+    assert sum("INSERT INTO claim_check.outbox " in str(call.args[1]) for spied in calls for call in spied) == 1
+    assert [message.message_id for message in store.outbox.staged] == names
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("committed, error", [("ab", AlreadyStaged), ("b", Conflict)])
+def test_postgres_notices_events_that_were_committed_since_the_read(database, monkeypatch, committed, error):
+    store = Postgres(database)
+    stage_many(store, committed)
+    rows = store.outbox._store.rows
+    monkeypatch.setattr(store.outbox._store, "rows", lambda keys, tx: rows(keys, tx) if len(keys) == 1 else {})
+    with pytest.raises(error):
+        stage_many(store, "ab")
+    assert store.staged() == list(committed)
 
 
 def test_a_repeat_of_all_events_was_staged_before(store):
