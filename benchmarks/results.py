@@ -8,7 +8,7 @@ import platform
 import re
 import tomllib
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
@@ -20,6 +20,7 @@ from benchmarks.page_rows import Row, Section, Topic, Unit
 
 FILE: Final = Path(__file__).with_name("results.jsonl")
 CPU_INFO: Final = Path("/proc/cpuinfo")
+BUSY: Final = " The machine was busy."
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +55,7 @@ def update(new: Mapping[str, Result], groups: Iterable[str]) -> dict[str, Result
 def _figure(fields: dict[str, Any]) -> Figure:
     topic = fields["topic"] and Topic(**fields["topic"] | {"section": Section(fields["topic"]["section"])})
     rows = tuple(Row(**row | {"unit": Unit(row["unit"])}) for row in fields["rows"])
-    return Figure(**fields | {"topic": topic, "rows": rows})
+    return replace(Figure(**fields), topic=topic, rows=rows)
 
 
 def conditions() -> str:
@@ -67,8 +68,7 @@ def conditions() -> str:
         f"{datetime.now(UTC):%Y-%m-%d}: {platform.system()}, {cores} cores ({_processor()}), "
         f"Python {platform.python_version()}, claim-check-sqs {ours}, {packages}."
     )
-    busy = " **The machine was busy with other work, so elapsed times and rates are unreliable.**"
-    return text + busy if os.getloadavg()[0] > cores else text
+    return text + BUSY if os.getloadavg()[0] > cores else text
 
 
 def _processor() -> str:

@@ -30,7 +30,10 @@ _COMMANDS: Final = {
     "send": ("--tenant bench --type Measured --sensitive --queue-url {0.queue_url} --bucket {0.bucket}", "send"),
     "find": ("--tenant bench --limit 1000", "find"),
     "dlq list": ("--all --no-archive", "list_dead_letters"),
-    "dlq redrive": ("--go --rate 1000 --no-canary --no-check-role --no-archive --settle 0s", "redrive"),
+    "dlq redrive": (
+        "--go --to bench-{0.name} --rate 1000 --no-canary --no-check-role --no-archive --settle 0s",
+        "redrive",
+    ),
 }
 """For each command, its options and the plain program that it's compared with."""
 

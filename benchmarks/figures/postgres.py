@@ -51,8 +51,7 @@ LITERAL_ROWS: Final = 5000
 
 _TOPIC: Final = Topic(Section.CONSUMING, "PostgreSQL vs. plain psycopg", "psycopg")
 _HOW: Final = (
-    "A message is timed against a minimal inbox, which has no lease, metrics, or session reset. The other rows show "
-    "CPU time in a handler."
+    "Elapsed time. The other side handles a message with a minimal inbox: no lease, metrics, or session reset."
 )
 _INSERT: Final = "INSERT INTO upload (id, bytes) VALUES (%s, %s)"
 _BUCKET: Final = "bench-postgres"
@@ -116,8 +115,7 @@ def message_seconds(url: str) -> list[float]:
                 _insert(connection, body["messageId"], body["inline"]["body"].encode())
 
     with psycopg.connect(url) as connection:
-        sides = (lambda: handle(consumer, [records.pop()]), plain)
-        seconds = pairs.medians(*(pairs.timed(side, time.perf_counter) for side in sides), rounds=ROUNDS)
+        seconds = _elapsed(lambda: handle(consumer, [records.pop()]), plain)
     rows = database(url).execute(b"SELECT count(*) FROM upload WHERE id LIKE %s", ["message-%"])
     if rows != [(2 * (ROUNDS + 1),)]:
         raise BenchmarkError(f"the handlers inserted {rows} rows")
@@ -125,13 +123,12 @@ def message_seconds(url: str) -> list[float]:
 
 
 def statements(url: str) -> list[list[float]]:
-    """Return the CPU seconds for each kind of statement, in a handler and in plain psycopg."""
+    """Return the time for each kind of statement, in a handler and in plain psycopg."""
     results: list[list[float]] = []
 
     def compare(ours: Connection, run: Callable[[Connection, Any], object], given: Callable[[], Any]) -> None:
         inputs = [given() for _ in range(2 * (ROUNDS + 1))]
-        sides = (lambda: run(ours, inputs.pop()), lambda: run(plain, inputs.pop()))
-        results.append(pairs.cpu_seconds(*sides, rounds=ROUNDS))
+        results.append(_elapsed(lambda: run(ours, inputs.pop()), lambda: run(plain, inputs.pop())))
 
     def handler(_: Message, tx: Transaction) -> None:
         compare(tx.connection, _insert_each, _new_ids)
@@ -142,6 +139,10 @@ def statements(url: str) -> list[list[float]]:
     with psycopg.connect(url, prepare_threshold=None) as plain:
         handle(consumer_of(url, handler), [inline_record("statements", KIB)])
     return results
+
+
+def _elapsed(*sides: Callable[[], object]) -> list[float]:
+    return pairs.medians(*(pairs.timed(side, time.perf_counter) for side in sides), rounds=ROUNDS)
 
 
 def _new_ids(count: int = STATEMENTS) -> list[str]:
