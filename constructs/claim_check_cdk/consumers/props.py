@@ -78,7 +78,7 @@ class HandlerProps(FunctionProps, total=False):
     example to allow more redrives. Defaults to `RetentionTerms()`."""
     encryption_key: kms.IKey | None
     """A customer managed KMS key for the bucket, queues, and table that the construct creates. By default, each service
-    uses its own keys."""
+    uses its own keys. If you pass ``queue``, a pipeline's ``Undelivered`` queues use that queue's key."""
     access_logs_bucket: s3.IBucket | None
     """Where to send server access logs for the buckets that the construct creates. By default, access isn't logged."""
     log_tracebacks: Annotated[bool, Default(value=False)]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, TypedDict, Unpack
+from typing import TypedDict, Unpack
 
 from aws_cdk import Duration
 from aws_cdk import aws_cloudwatch as cloudwatch
@@ -13,9 +13,6 @@ from claim_check.metrics import Metric
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.monitoring.alarm_set import MESSAGES_VISIBLE, queue_metrics, service_metrics
 from claim_check_cdk.parts import PipelineQueue
-
-_PERIOD_MINUTES: Final = 5
-"""The same default period as the CDK's own ``metric_*`` methods."""
 
 
 class MetricOptions(TypedDict, total=False):
@@ -67,8 +64,5 @@ class PipelineMetrics(Construct):
 
 
 def _with_options(metric: cloudwatch.Metric, source: Construct, options: MetricOptions) -> cloudwatch.Metric:
-    """Apply the options to a metric, and attach the metric to the stack of ``source``.
-
-    Attaching the metric lets a stack in another account or Region use it.
-    """
-    return metric.with_(period=Duration.minutes(_PERIOD_MINUTES)).attach_to(source).with_(**options)
+    """Default to the CDK's usual period. Attaching the metric lets a stack in another account or Region use it."""
+    return metric.with_(period=Duration.minutes(5)).attach_to(source).with_(**options)

@@ -43,5 +43,5 @@ def make_archive(consumer: QueueConsumer, name: str, inbox: PipelineInbox | None
 
 
 class _MonitorWithoutAlarms(DlqMonitor):
-    def _make_alarms(self, *_: object) -> Mapping[str, cloudwatch.Alarm]:  # type: ignore[override]
+    def _make_alarms(self, *_: object) -> Mapping[str, cloudwatch.Alarm]:
         return {}

@@ -49,8 +49,6 @@ class Producers:
 
     def may_bypass_topic(self, grantee: iam.IGrantable) -> bool:
         """Return True for the consumer, which sends to its queue on purpose, and for a producer that uses a topic."""
-        if grantee is self.pipeline:
-            return True
         exempt = [*self.handler_grants.consumers, *(producer for producer, topic in self.added if topic)]
         # Comparing principals isn't enough: for a role that the CDK generated, jsii returns a new proxy each time.
         return any(other is grantee or other.grant_principal is grantee.grant_principal for other in exempt)

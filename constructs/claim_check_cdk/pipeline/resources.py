@@ -2,23 +2,52 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from aws_cdk import Duration
 from constructs import Construct
 
 from claim_check_cdk.base.durations import DAY
+from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.buckets.existing_bucket import ExistingPayloadBucket
 from claim_check_cdk.buckets.payload_bucket import PayloadBucket
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.monitoring.pipeline_alarms import NoAlarms, PipelineAlarms
-from claim_check_cdk.parts import PipelineBucket, PipelineInbox
+from claim_check_cdk.parts import PipelineBucket, PipelineInbox, PipelineQueue
+from claim_check_cdk.pipeline.mismatches import warn_of_missing_key
 from claim_check_cdk.pipeline.props import PipelineProps
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.stores.inbox_table import inbox_for
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
 
-def make_bucket(pipeline: Construct, props: PipelineProps) -> PipelineBucket:
-    """Return the given bucket construct, or else one around the given S3 bucket or a new one."""
+@dataclass(frozen=True, slots=True)
+class Resources:
+    """A pipeline's options, and the parts that it has created or was given."""
+
+    props: PipelineProps
+    terms: RetentionTerms
+    consumer: QueueConsumer
+    queue: PipelineQueue
+    bucket: PipelineBucket
+    inbox: PipelineInbox
+    alarms: PipelineAlarms
+
+
+def make_resources(consumer: QueueConsumer, props: PipelineProps, service: str, terms: RetentionTerms) -> Resources:
+    """Create the bucket, the inbox, and the alarms beside the consumer's queue."""
+    pipeline = consumer.scope
+    Registry.of(pipeline).queue_services[consumer.queue.queue.node.path] = service
+    bucket = _make_bucket(pipeline, props)
+    if props.get("encryption_key") is not None and isinstance(bucket, PayloadBucket):
+        warn_of_missing_key(bucket, bucket.bucket)
+    given = props.get("store") or props.get("inbox")
+    inbox = given if isinstance(given, PipelineInbox) else inbox_for(pipeline, given, props.get("encryption_key"))
+    alarms = _make_alarms(consumer, service, inbox, terms)
+    return Resources(props, terms, consumer, consumer.queue, bucket, inbox, alarms)
+
+
+def _make_bucket(pipeline: Construct, props: PipelineProps) -> PipelineBucket:
     given = props.get("bucket")
     if isinstance(given, PipelineBucket):
         return given
@@ -29,13 +58,7 @@ def make_bucket(pipeline: Construct, props: PipelineProps) -> PipelineBucket:
     )
 
 
-def make_inbox(pipeline: Construct, props: PipelineProps) -> PipelineInbox:
-    """Return the given inbox construct, or else one around the given table or database, or a new table."""
-    given = props.get("store") or props.get("inbox")
-    return given if isinstance(given, PipelineInbox) else inbox_for(pipeline, given, props.get("encryption_key"))
-
-
-def make_alarms(consumer: QueueConsumer, service: str, inbox: PipelineInbox, terms: RetentionTerms) -> PipelineAlarms:
+def _make_alarms(consumer: QueueConsumer, service: str, inbox: PipelineInbox, terms: RetentionTerms) -> PipelineAlarms:
     """Create the alarms, with thresholds that follow from the queue's retention plan."""
     if not consumer.props.get("alarms"):
         return NoAlarms(consumer.scope, "Alarms")

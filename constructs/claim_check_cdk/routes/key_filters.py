@@ -169,10 +169,7 @@ def check_literal(mistakes: Mistakes, argument: str, text: str) -> None:
 
 
 def check_not_lists(scope: Construct, keys: KeyFilter, *, one_for_each: str) -> None:
-    """Report a prefix that is a URL, or a prefix or suffix that looks like several.
-
-    ``one_for_each`` names what the user needs for each of several.
-    """
+    """Report a prefix that is a URL, or a prefix or suffix that looks like several, and so needs ``one_for_each``."""
     if keys.prefix.startswith("s3://"):
         report(
             scope,

@@ -62,14 +62,7 @@ class EmbeddedPostgres:
     """
 
     def __init__(self, *, tcp: bool = False) -> None:
-        """Start the server.
-
-        Args:
-            tcp: Whether to also listen on a free loopback port, where any local user can log in without a password.
-
-        Raises:
-            EmbeddedAwsError: PostgreSQL couldn't be installed or started.
-        """
+        """Start the server. With ``tcp``, any local user can also log in on a loopback port, without a password."""
         programs = programs_folder()
         user = server_user()
         self._folder = new_server_folder()

@@ -43,11 +43,7 @@ def announce(environment: Mapping[str, str], file: Path = FILE) -> Iterator[None
 
 
 def adopt(variables: MutableMapping[str, str], file: Path = FILE) -> None:
-    """Replace the AWS settings in ``variables`` (usually ``os.environ``) with the running emulator's.
-
-    Raises:
-        NotRunning: No emulator is running for this folder.
-    """
+    """Replace the AWS settings in ``variables`` (usually ``os.environ``) with the running emulator's."""
     announced = _running(file)
     if announced is None:
         raise NotRunning(
@@ -95,11 +91,7 @@ class DeployOptions:
 
 
 class RunningAws(EmbeddedAws):
-    """The emulator that another process runs for this folder, as far as a deployment needs it.
-
-    Raises:
-        EmbeddedAwsError: No emulator is running, or it's still starting.
-    """
+    """The emulator that another process runs for this folder, as far as a deployment needs it."""
 
     def __init__(self) -> None:
         self._variables: dict[str, str] = {}

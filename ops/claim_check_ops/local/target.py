@@ -36,12 +36,7 @@ class OtherTargetError(EmbeddedAwsError):
 
 
 def require_target(assembly: Path, current: Target) -> None:
-    """Check that the stacks outside the app's stages can be deployed to ``current``.
-
-    Raises:
-        EmbeddedAwsError: Every stack is in a stage.
-        OtherTargetError: A stack targets another account or Region.
-    """
+    """Check that the stacks outside the app's stages can be deployed to ``current``."""
     targets = {}
     for name, artifact in _manifest(assembly).get("artifacts", {}).items():
         if artifact["type"] == "aws:cloudformation:stack":

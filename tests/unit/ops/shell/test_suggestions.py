@@ -29,7 +29,6 @@ NOT_SUGGESTIONS = {
     "operations/dlq/queue.py: dlq list",
     "operations/erase/report.py: erase",
     "cli/inbox.py: status",
-    "local/cloudformation.py: aws",
     "shell/suggestions.py: aws",
     "shell/suggestions.py: claim-check",
     "ui/dead_letter_pages.py: dlq redrive",
