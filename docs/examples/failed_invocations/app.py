@@ -1,4 +1,9 @@
-"""A producer function that sends its failed asynchronous invocations to your own queue."""
+"""A producer function that sends its failed asynchronous invocations to your own queue.
+
+Unlike a message in the ``undelivered`` queue, each record includes the error. To resend its event, invoke the function
+with ``requestPayload``. If that has no ``messageId``, set it to ``requestContext.requestId``, or the event could be
+applied twice.
+"""
 
 import aws_cdk as cdk
 from aws_cdk import aws_sqs as sqs

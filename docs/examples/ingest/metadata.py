@@ -1,4 +1,7 @@
-"""Decode the user-defined metadata of an object."""
+"""Decode the user-defined metadata of an object.
+
+Values that aren't ASCII arrive in RFC 2047's encoding, so ``Müller`` becomes ``=?UTF-8?Q?M=C3=BCller?=``.
+"""
 
 from email.header import decode_header, make_header
 

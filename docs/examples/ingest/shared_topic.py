@@ -1,4 +1,15 @@
-"""Follow one folder of a bucket that sends all its notifications to an SNS topic."""
+"""Follow one folder of a bucket that sends all its notifications to an SNS topic.
+
+Allow ``s3.amazonaws.com`` to publish to the topic. If you use customer managed keys, also allow S3 to use the topic's
+key, and ``sns.amazonaws.com`` to use the queue's key. Otherwise, messages are lost without any error.
+
+Without the filter policy, events for other keys or buckets are dead-lettered as ``AccessDenied``, or reach your
+handlers if you've granted more. The policy doesn't check suffixes, so skip unwanted keys in both handlers. On the
+emulator, leave it out, because it matches nothing there.
+
+To follow more keys, widen the policy, wait 15 minutes for SNS to apply it, and then widen ``filters``. Otherwise, only
+the reconciliation finds those objects. Redrive what was dead-lettered in between, with ``--ingest NAME``.
+"""
 
 from pathlib import Path
 from urllib.parse import quote_plus

@@ -17,7 +17,7 @@ def entry(tenant: str, account: str, entry_id: str, cents: int) -> Event:
         tenant_id=tenant,
         message_id=entry_id,  # unique within the tenant, and the same if you publish the entry again
         group_id=account,
-        domain_ref={"account": account},  # the handler's message has no group_id
+        domain_ref={"account": account},  # for the handler, because a very long group_id reaches it as a hash
     )
 
 

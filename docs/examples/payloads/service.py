@@ -1,4 +1,7 @@
-"""FastAPI: uploads go to S3, and downloads are verified while they stream."""
+"""FastAPI: uploads go to S3, and downloads are verified while they stream.
+
+A damaged payload therefore reaches the client as an incomplete response.
+"""
 
 import os
 from collections.abc import Iterator

@@ -1,4 +1,9 @@
-"""A handler that starts one execution of a durable function for each event."""
+"""A handler that starts one execution of a durable function for each event.
+
+Create the pipeline with ``inline="never"`` and ``payload_access="none"``, and allow ``pipeline.consumer`` to invoke the
+function, which opens the claim with ``PayloadStore``. The payload expires along with the pipeline's messages, so copy
+anything that a longer execution will need.
+"""
 
 import hashlib
 import json

@@ -1,4 +1,12 @@
-"""A database, and a pipeline whose handler writes to it."""
+"""A database, and a pipeline whose handler writes to it.
+
+An account on AWS's free plan can't create this cluster, and the deployment fails with an error about
+``WithExpressConfiguration``. Upgrade the plan, or use a ``db.t4g.micro`` instance (``rds.DatabaseInstance``) instead.
+
+cdk-nag reports five findings for the VPC and the cluster, which the end of this file acknowledges. For production,
+consider ``vpc.add_flow_log``, IAM tokens, ``cluster.add_rotation_single_user``, and ``deletion_protection=True``
+instead.
+"""
 
 from pathlib import Path
 

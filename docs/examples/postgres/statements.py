@@ -1,4 +1,7 @@
-"""Handlers that use a savepoint, and change the settings of their transaction."""
+"""Handlers that use a savepoint, and change the settings of their transaction.
+
+Set an isolation level before your first statement. A load's batches and SQLAlchemy's sessions inherit it.
+"""
 
 from contextlib import suppress
 from operator import itemgetter

@@ -1,4 +1,13 @@
-"""An upload API for the users of a Cognito user pool."""
+"""An upload API for the users of a Cognito user pool.
+
+Set each user's tenant from your backend, with ``AdminCreateUser`` or ``AdminUpdateUserAttributes``. The latter needs
+``mutable=True``, which you can't change once it's deployed. ``write_attributes`` must include the pool's required
+attributes, and name at least one. For an issuer other than Cognito, use ``HttpJwtAuthorizer``.
+
+To see a deployed client's ``WriteAttributes``, run::
+
+    aws cognito-idp describe-user-pool-client --user-pool-id POOL --client-id CLIENT
+"""
 
 import aws_cdk as cdk
 from aws_cdk import aws_cognito as cognito

@@ -6,6 +6,7 @@ import re
 import runpy
 import subprocess
 import sys
+import textwrap
 from datetime import UTC, datetime, timedelta
 from unittest.mock import Mock
 
@@ -16,7 +17,7 @@ import pytest
 from claim_check import EventStates, InvalidSetting, PayloadStore, Producer, PublishError, Unavailable
 from claim_check.aws.botocore_fixes import CheckedParsers, check_responses
 from claim_check.testing import InMemoryObjects
-from tests.support.pages import DOCS, EXAMPLES
+from tests.support.pages import EXAMPLES
 from tests.support.publisher_shell import FILE, INLINE, PROFILES, VARIABLES, accept, key_of, publisher_shell
 
 pytestmark = pytest.mark.medium(keep_every=7)
@@ -76,8 +77,9 @@ def test_the_guides_profile_assumes_its_role_again_when_the_keys_expire(aws):
         return 200, {}, f"<Response><AssumeRoleResult>{issued}</AssumeRoleResult></Response>".encode()
 
     aws.respond = respond
-    aws.config.write_text(PROFILES + re.search(r"```ini\n([^`]*)", (DOCS / "guides/publishing.md").read_text())[1])
-    runpy.run_path(str(EXAMPLES / "publishing/other_account.py"))["producer"].publish(INLINE)
+    example = EXAMPLES / "publishing/other_account.py"
+    aws.config.write_text(PROFILES + textwrap.dedent(re.search(r'::\n\n([^"]*)', example.read_text())[1]))
+    runpy.run_path(str(example))["producer"].publish(INLINE)
     first, second = (key_of(request) for request in aws.requests if request.service == "sqs")
     assert first.startswith("ROLE")
     assert first != second
