@@ -145,3 +145,11 @@ def test_from_json_says_what_opens_an_envelope(objects, form, content):
 def test_a_producer_for_a_queue_checks_its_arguments():
     with pytest.raises(InvalidSetting, match=r"(?i)compression"):
         Producer.for_queue("https://queue.example/1/reports", bucket=BUCKET, compression="zip")
+
+
+@pytest.mark.parametrize("empty", ["", None])
+@pytest.mark.parametrize("name", ["queue_url", "bucket"])
+def test_a_producer_for_a_queue_names_an_empty_argument(name, empty):
+    arguments = {"queue_url": "https://queue.example/1/reports", "bucket": BUCKET, name: empty}
+    with pytest.raises(InvalidSetting, match=f"^{name}: is empty"):
+        Producer.for_queue(**arguments)
