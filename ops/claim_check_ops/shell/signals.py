@@ -87,6 +87,7 @@ def _terminate_or_kill(process: BaseProcess) -> None:
 
 
 def _existing_signals(*names: str) -> list[int]:
+    """Leave out the signals that this platform lacks: Windows has no SIGHUP, and only Windows has SIGBREAK."""
     return [getattr(signal, name) for name in names if hasattr(signal, name)]
 
 

@@ -34,6 +34,7 @@ def with_waiting_groups(planned: Iterable[Planned], *, fifo: bool) -> list[Plann
 
 
 def can_lose_order(dlq: DeadLetterQueue) -> bool:
+    """Return whether events can overtake a failed one of their FIFO group. Without a DLQ, it blocks the group."""
     return is_fifo(dlq.url) and not dlq.is_missing
 
 

@@ -119,7 +119,7 @@ class Plan:
         self._seen_ids: set[str] = set()
 
     def preview(self) -> Preview:
-        """Decide what to do with each message. Raise `InvalidSetting` for an ambiguous ID, or for ``must_match``."""
+        """Change nothing. Raise `InvalidSetting` for an ambiguous ID or, with ``must_match``, for no match."""
         selection = self.options.selection
         sample, steps = self._read_enough()
         selected = [message for message in sample.messages if selection.matches(message, now=self._began_at)]

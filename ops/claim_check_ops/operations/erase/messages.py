@@ -113,6 +113,7 @@ def _other_queue_lines(
 
 
 def _check_and_delete(message: DeadLetteredMessage, dlq: DeadLetterQueue) -> str:
+    """Suggest commands that name the message's consumer, because they wouldn't find it under another."""
     show = suggest("dlq show", message.id, reveal=True, consumer=dlq.settings.service)
     return f"check it with `{show}`. To erase it, {_delete(dlq, '--id', message.id)}"
 
