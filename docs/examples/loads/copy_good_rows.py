@@ -1,4 +1,13 @@
-"""Loads a CSV file into PostgreSQL with COPY, and records each bad row in a table instead of failing."""
+"""Loads a CSV file into PostgreSQL with COPY, and records each bad row in a table instead of failing.
+
+Any violated constraint makes a row a reject, even if the cause is a new NOT NULL column, or a parent row that comes
+later in the file. Other errors, such as a missing partition or a trigger's exception, fail the file. Rows that don't
+fit the model are recorded only when the file completes.
+
+A file with too many rejects is dead-lettered, and the rows that it has already loaded stay. To resume it, raise the
+limit and redrive it, or correct the rows that it hasn't reached. Before you rerun a completed file, delete its payments
+and rejects, or its stored rows are rejected as duplicates.
+"""
 
 from dataclasses import dataclass
 from functools import partial

@@ -1,4 +1,7 @@
-"""Loads stock levels into DynamoDB. A file that arrives late doesn't overwrite newer rows."""
+"""Loads stock levels into DynamoDB. A file that arrives late doesn't overwrite newer rows.
+
+If two rows have the same version, the one that's loaded last wins.
+"""
 
 from dataclasses import dataclass
 

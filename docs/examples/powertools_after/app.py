@@ -41,7 +41,7 @@ pipeline = ClaimCheckPipeline(
     stack,
     "Pipeline",
     queue=queue,
-    foreign=ForeignMessages(tenant_id="shop", event_type="OrderPlaced", decode="handler.decode"),
+    foreign=ForeignMessages(id_field="orderId", tenant_id="shop", event_type="OrderPlaced"),
     retry_for=cdk.Duration.minutes(9),  # as long as before: 3 receives, 3 minutes apart
     alarm_topic=alarm_topic,
 )

@@ -2,6 +2,13 @@
  * Publishes events to a claim check pipeline. docs/reference/messages.md specifies what it writes. An event is
  * processed once, even if a Python producer also publishes the same bytes under its ID.
  *
+ * It needs Node.js 20 or later, the same environment variables and permissions as a Python producer, and two packages:
+ *
+ *     npm install @aws-sdk/client-s3 @aws-sdk/client-sqs
+ *
+ * If you get an `InvalidEvent`, correct the event. After any other error, publish it again with the same `messageId`.
+ * On a FIFO queue, pass a `groupId`, and await each event in a group before you publish the next.
+ *
  * It sends one event at a time to a queue, with a payload of up to 5 GiB. It doesn't support batches, topics, event
  * buses, `domainRef`, custom attributes, or buckets whose policy requires encryption headers.
  *

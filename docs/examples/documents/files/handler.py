@@ -22,17 +22,17 @@ def store(message: Message, name: str, content: bytes, content_type: str) -> Non
 
 
 @router.on("Photo")
-def store_thumbnail(message: Message, _tx: Transaction) -> None:
+def store_thumbnail(message: Message) -> None:
     store(message, "thumbnail.jpg", thumbnail(message), "image/jpeg")
 
 
 @router.on("Pdf")
-def store_text(message: Message, _tx: Transaction) -> None:
+def store_text(message: Message) -> None:
     store(message, "text.txt", pdf_text(message).encode(), "text/plain; charset=utf-8")
 
 
 @router.on("Scan")
-def store_first_page(message: Message, _tx: Transaction) -> None:
+def store_first_page(message: Message) -> None:
     store(message, "page.png", first_page(message), "image/png")
 
 

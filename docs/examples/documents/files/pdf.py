@@ -1,4 +1,8 @@
-"""Extract the text of a PDF."""
+"""Extract the text of a PDF.
+
+Like PyMuPDF, PDFium can return wrong text or crash if two threads use it at once. A scanned PDF raises no error, but
+has no text until you run OCR on it.
+"""
 
 import threading
 from contextlib import closing

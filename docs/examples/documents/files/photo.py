@@ -1,4 +1,7 @@
-"""Make a thumbnail of a photo."""
+"""Make a thumbnail of a photo.
+
+The thumbnail is a JPEG, so a PNG loses its transparency.
+"""
 
 from io import BytesIO
 

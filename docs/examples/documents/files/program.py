@@ -1,4 +1,7 @@
-"""Render the first page of a PDF in a subprocess."""
+"""Render the first page of a PDF in a subprocess.
+
+For a program that doesn't come in a wheel, such as LibreOffice, use a layer or a container image.
+"""
 
 import subprocess
 import sys
