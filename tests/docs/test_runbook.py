@@ -12,8 +12,8 @@ import typer
 from typer.main import get_command
 
 from claim_check_ops.cli import app
-from tests.support.pages import DOCS
-from tests.support.runbook import DAY_TO_DAY, RUNBOOK, commands, commands_in, section, steps
+from tests.support.pages import DOCS, anchors
+from tests.support.runbook import DAY_TO_DAY, RECOVERY, RUNBOOK, commands, commands_in, section, steps
 
 COMMAND = get_command(app)
 USAGE_ERROR: Any = typer.BadParameter.__base__
@@ -29,6 +29,14 @@ RELEASED_ALARMS = """
     UntrustedReference WorkAge
 """
 """Deployed alarms link to their entries, so a name stays here even if its alarm is renamed or removed."""
+
+RELEASED_ENTRIES = """
+    a-database-was-restored a-fifo-group-is-blocked a-file-is-partly-loaded a-file-never-arrived
+    a-handler-triggers-itself a-kms-key-is-disabled a-migration-is-pending a-worker-is-not-running
+    a-workers-log-messages an-object-is-archived archive-and-reconciliation-alarms messages-are-slow-or-waiting
+    messages-were-lost placeholders rejected-messages republish-an-event start-a-load-over the-database-is-unavailable
+"""
+"""Other anchors that a release's error messages or pages link to."""
 
 
 def parse(line: str) -> None:
@@ -48,7 +56,7 @@ def parse(line: str) -> None:
         _, command, words = command.resolve_command(context, words)
 
 
-COMMANDS = sorted({line for line in commands_in(RUNBOOK + DAY_TO_DAY) if line.startswith("claim-check ")})
+COMMANDS = sorted({line for line in commands_in(RUNBOOK + RECOVERY + DAY_TO_DAY) if line.startswith("claim-check ")})
 
 
 @pytest.fixture
@@ -83,8 +91,8 @@ def test_an_unknown_command_does_not_parse(line: str) -> None:
 @pytest.mark.parametrize(
     "symptom, expected",
     [
-        ("A file never arrived", ["find", "catch-up"]),
-        ("A file is partly loaded", ["dlq list", "dlq export", "dlq replace", "dlq redrive", "find"]),
+        ("A file never arrived", ["find"]),
+        ("Finish a partial load", ["dlq list", "dlq export", "dlq replace", "dlq redrive", "find"]),
         ("A worker is not running", ["status", "worker"]),
         ("A FIFO group is blocked", ["inbox list", "dlq export", "inbox skip", "inbox rerun"]),
     ],
@@ -96,7 +104,7 @@ def test_each_symptom_lists_its_commands_in_a_safe_order(symptom: str, expected:
 
 
 def test_commands_are_read_from_numbered_steps_but_not_from_sample_output() -> None:
-    assert steps("A database was restored")[0] == ["claim-check status"]
+    assert steps("Restore a database")[0] == ["claim-check status"]
     assert commands_in(RUNBOOK.partition("\n## ")[0]) == ["claim-check status"]
 
 
@@ -107,7 +115,7 @@ def entries() -> dict[str, tuple[str, str]]:
         fix = section(heading).partition("\n**Fix:**")[2].partition("\n")[0]
         for anchor in filter(None, (tag, heading.lower().replace(" ", "-"))):
             found[anchor] = (heading.removeprefix("Alarm "), fix)
-    for tags, title, action in re.findall(r"^\| (<a .+</a>)(.+?) \|.+\|(.*)\|$", RUNBOOK, re.MULTILINE):
+    for tags, title, action in re.findall(r"^\| (<a .+</a>)(.+?) \|(?:.+\|)?(.*)\|$", RUNBOOK, re.MULTILINE):
         for anchor in re.findall(r'id="([\w-]+)"', tags):
             found[anchor] = (title, action)
     return found
@@ -129,6 +137,10 @@ def test_each_alarm_and_code_has_an_anchor_at_the_entry_with_its_name() -> None:
     assert others == {"alarm-groupblocked": "A FIFO group is blocked"}
 
 
+def test_links_from_earlier_releases_still_lead_to_an_entry() -> None:
+    assert set(RELEASED_ENTRIES.split()) - anchors(DOCS / "runbook.md") == set()
+
+
 def test_each_alarm_and_code_leads_to_an_action() -> None:
     """In a table row, the action must name a command or a setting, or link to a step."""
     actions = {anchor: action for anchor, (_, action) in entries().items() if action.strip()}
@@ -144,11 +156,11 @@ def test_each_section_for_an_alarm_or_code_has_a_command_to_check_it() -> None:
 
 
 def test_advice_to_resend_an_event_warns_that_its_data_can_be_loaded_twice() -> None:
-    """Or it links to the section that explains why."""
+    """Or it links to a section that explains why."""
     again = re.compile(r"new (ID|event|key)|(publish|upload|send)\w*( \w+){1,3} again", re.IGNORECASE)
-    warning = re.compile(r"(load|process)[\w ]* twice|#a-file-is-partly-loaded\)")
+    warning = re.compile(r"(load|process)[\w ]* twice|#(finish-a-partial-load|republish-an-event)\)")
     start = re.compile(r"^##+ |^\| <a ", re.MULTILINE)  # a row with an anchor is read on its own
-    sections = [text for page in (RUNBOOK, DAY_TO_DAY) for text in start.split(page)]
+    sections = [text for page in (RUNBOOK, RECOVERY, DAY_TO_DAY) for text in start.split(page)]
     advising = [text for text in sections if again.search(text)]
     assert advising
     assert [text.partition("\n")[0] for text in advising if not warning.search(text)] == []

@@ -7,6 +7,7 @@ from pathlib import Path
 
 _DOCS = Path(__file__).parents[2] / "docs"
 RUNBOOK = (_DOCS / "runbook.md").read_text(encoding="utf-8")
+RECOVERY = (_DOCS / "operate" / "recovery.md").read_text(encoding="utf-8")
 DAY_TO_DAY = (_DOCS / "operate" / "day-to-day.md").read_text(encoding="utf-8")
 SECURITY = (_DOCS / "deploy" / "security.md").read_text(encoding="utf-8")
 
@@ -32,7 +33,7 @@ def steps(heading: str) -> list[list[str]]:
     return [commands_in(step) for step in re.split(r"^\d+\. ", section(heading), flags=re.MULTILINE)[1:]]
 
 
-def section(heading: str, page: str = RUNBOOK) -> str:
+def section(heading: str, page: str = RUNBOOK + RECOVERY) -> str:
     """The text between a heading and the next one."""
     (text,) = re.findall(rf"^##+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", page, re.DOTALL | re.MULTILINE)
     return str(text)
@@ -51,9 +52,10 @@ def row_about(title: str) -> str:
 
 
 def with_links(advice: str) -> str:
-    """A page's or a command's advice, followed by the runbook's sections and rows that its links lead to."""
-    targets = {one.lower().replace(" ", "-"): section(one) for one in re.findall(r"^## (.+)$", RUNBOOK, re.MULTILINE)}
-    targets |= {anchor: row for row, anchor in re.findall(r'^(\| <a id="([\w-]+)">.+)$', RUNBOOK, re.MULTILINE)}
+    """A page's or a command's advice, followed by the sections and table rows that its links lead to."""
+    targets = {anchor: row for row, anchor in re.findall(r'^(\| <a id="([\w-]+)">.+)$', RUNBOOK, re.MULTILINE)}
+    headings = re.findall(r"^## (.+)$", RUNBOOK + RECOVERY, re.MULTILINE)
+    targets |= {one.lower().replace(" ", "-"): section(one) for one in headings}
     for anchor in re.findall(r"docs/runbook\.md#([\w-]+)", advice):
         advice += targets[anchor]
-    return advice + "".join(targets.get(anchor, "") for anchor in re.findall(r"\]\(#([\w-]+)\)", advice))
+    return advice + "".join(targets.get(anchor, "") for anchor in re.findall(r"\]\((?:operate/recovery\.md)?#([\w-]+)\)", advice))

@@ -120,7 +120,7 @@ def test_recovering_lost_messages_without_ids_repeats_none_that_arrived(account,
     shop.queue.purge()
     account.function("consumer").enabled = True
 
-    is_warned = "other sender must repeat only what your tables lack" in section("Messages were lost")
+    is_warned = "other sender must repeat only what your tables lack" in section("Recover lost messages")
     send_without_an_id(shop, EACH_ROW_ONCE - loaded(shop) if is_warned else range(40))
     assert loaded(shop) == EACH_ROW_ONCE
 
@@ -240,7 +240,7 @@ def test_a_file_that_one_consumer_ignored_is_loaded_once_by_both(account, monkey
 
 def how_to_start_over(shop, source):
     if source == "runbook":
-        return with_links(section("A file is partly loaded"))
+        return with_links(section("Finish a partial load"))
     return printed(shop.account, "dlq delete --id", shop.dlq.messages[0].id)
 
 

@@ -17,7 +17,7 @@ from tests.support.runbook import section, steps
 from tests.support.simulation.shop import TENANT, csv_file
 from tests.support.simulation.warehouse import CONSUMERS, Warehouse
 
-STEPS = dict(enumerate(steps("A database was restored"), start=1))
+STEPS = dict(enumerate(steps("Restore a database"), start=1))
 
 
 class Operator:
@@ -227,7 +227,7 @@ class NumberedWarehouse(Warehouse):
 def test_events_with_ids_from_a_sequence_take_effect_once_in_a_consumer_that_was_not_restored(
     account, store_url, monkeypatch
 ):
-    before_recovery, _, afterward = section("A database was restored").partition("**Start only the consumers")
+    before_recovery, _, afterward = section("Restore a database").partition("**Start only the consumers")
     with ExitStack() as cleanup:
         warehouse = NumberedWarehouse(account, store_url, monkeypatch, cleanup)
         warehouse._execute("CREATE SEQUENCE shipment")

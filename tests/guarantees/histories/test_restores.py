@@ -48,7 +48,7 @@ def rows_in(inbox):
 
 
 def follow(account, part, former):
-    check, fix = steps("A database was restored")[6]
+    check, fix = steps("Restore a database")[6]
     command = {"Check": check, "Fix": fix}[part]
     return account.cli(command.replace("NAME", CONSUMER).replace("FORMER_INBOX", f"'{former}'"))
 
@@ -213,7 +213,7 @@ def test_a_handler_with_its_own_connection_writes_to_the_restored_server(account
     process(shop, "after")
     former = backup.restore()
 
-    if "Django's `DATABASES`" in section("A database was restored"):
+    if "Django's `DATABASES`" in section("Restore a database"):
         own_url = shop.database_url
     assert follow(account, "Fix", former).exit_code == 0
     assert shop.applied() == Counter(["before", "after"])
@@ -385,7 +385,7 @@ def test_the_reconcile_command_lists_every_lost_event_until_the_event_is_resent(
     else:
         account.wait(days=5)
     account.function("consumer").enabled = True
-    check = commands("Messages were lost", "Check")[0]
+    check = commands("Recover lost messages", "Check")[0]
 
     assert [event["messageId"] for event in shop.report(check)["unreceived"]] == lost
     assert all(name in account.cli(check).output for name in lost[::24])

@@ -30,7 +30,7 @@ from claim_check_ops.ui.server import serve
 from demo.deployment import variables_of
 from tests.integration.incidents.shop import Cancelled, handle, refuse
 from tests.support.deployed import deploy, run_command
-from tests.support.runbook import DAY_TO_DAY, RUNBOOK, commands_in, section
+from tests.support.runbook import DAY_TO_DAY, RECOVERY, RUNBOOK, commands_in, section
 from tests.support.shop import Shop, order
 
 pytestmark = pytest.mark.integration
@@ -228,7 +228,7 @@ def test_every_command_in_the_runbook_runs(broken_shop):
         "Rerun completed events",
         "Delete dead-lettered messages",
     )
-    text = RUNBOOK + "".join(section(task, DAY_TO_DAY) for task in tasks)
+    text = RUNBOOK + RECOVERY + "".join(section(task, DAY_TO_DAY) for task in tasks)
     Path("corrected.json").write_text('"fine"')
     for placeholder, value in values.items():
         text = re.sub(placeholder, value, text)
