@@ -124,7 +124,7 @@ def entries() -> dict[str, tuple[str, str]]:
 def linked_anchors() -> set[str]:
     """The anchors of released alarms, and of the alarms and error codes in the generated reference."""
     reference = "".join((DOCS / "reference" / name).read_text(encoding="utf-8") for name in ("metrics.md", "errors.md"))
-    current = set(re.findall(r"^\| \[\w+\]\(\.\./runbook\.md#([\w-]+)\)", reference, re.MULTILINE))
+    current = set(re.findall(r"\[[A-Z]\w+\]\(\.\./runbook\.md#([\w-]+)\)", reference))
     assert {"alarm-consumerstopped", "handlerfailed"} <= current
     return current | {f"alarm-{name.lower()}" for name in RELEASED_ALARMS.split()}
 
@@ -156,9 +156,9 @@ def test_each_section_for_an_alarm_or_code_has_a_command_to_check_it() -> None:
 
 
 def test_advice_to_resend_an_event_warns_that_its_data_can_be_loaded_twice() -> None:
-    """Or it links to a section that explains why."""
+    """Or it links to the section that explains why."""
     again = re.compile(r"new (ID|event|key)|(publish|upload|send)\w*( \w+){1,3} again", re.IGNORECASE)
-    warning = re.compile(r"(load|process)[\w ]* twice|#(finish-a-partial-load|republish-an-event)\)")
+    warning = re.compile(r"(load|process)[\w ]* twice|#finish-a-partial-load\)")
     start = re.compile(r"^##+ |^\| <a ", re.MULTILINE)  # a row with an anchor is read on its own
     sections = [text for page in (RUNBOOK, RECOVERY, DAY_TO_DAY) for text in start.split(page)]
     advising = [text for text in sections if again.search(text)]

@@ -56,6 +56,8 @@ def with_links(advice: str) -> str:
     targets = {anchor: row for row, anchor in re.findall(r'^(\| <a id="([\w-]+)">.+)$', RUNBOOK, re.MULTILINE)}
     headings = re.findall(r"^## (.+)$", RUNBOOK + RECOVERY, re.MULTILINE)
     targets |= {one.lower().replace(" ", "-"): section(one) for one in headings}
-    for anchor in re.findall(r"docs/runbook\.md#([\w-]+)", advice):
+    for anchor in re.findall(r"docs/(?:runbook|operate/recovery)\.md#([\w-]+)", advice):
         advice += targets[anchor]
-    return advice + "".join(targets.get(anchor, "") for anchor in re.findall(r"\]\((?:operate/recovery\.md)?#([\w-]+)\)", advice))
+    return advice + "".join(
+        targets.get(anchor, "") for anchor in re.findall(r"\]\((?:operate/recovery\.md)?#([\w-]+)\)", advice)
+    )

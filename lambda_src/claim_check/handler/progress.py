@@ -22,7 +22,7 @@ PAUSE_SECONDS: Final = 2.0
 
 SKIP_FIX: Final = "or complete the event as it is with claim-check inbox skip"
 
-START_OVER: Final = "follow docs/runbook.md#start-a-load-over, which says what to undo"
+START_OVER: Final = "follow docs/operate/recovery.md#start-a-load-over, which says what to undo"
 """Only a link, because the safe steps depend on staged events, on what the handler reads, and on other consumers."""
 
 START_FILE_OVER: Final = f"{START_OVER}, and whether to upload the file under another name"

@@ -886,7 +886,7 @@ def delete_(
 
     Deleting a message doesn't undo the items that tx.load has committed, so sending the file again as a new event would
     load those items twice. Use `replace` to correct the file instead. To load the file again from the start, follow
-    "Start a load over" in the runbook.
+    "Start a load over" in docs/operate/recovery.md.
 
     Exits with 0 on success; 1 if some messages could not be received or deleted, an --id matches nothing, or an AWS
     request fails; 2 on a usage error, before anything is deleted; and 130 if interrupted.

@@ -117,7 +117,7 @@ def test_a_partly_loaded_file_whose_dead_letter_was_deleted_starts_over(account,
     event_id = fail(shop, drop)
     account.cli("dlq delete --go --id", event_id)
 
-    assert "after all, follow docs/runbook.md#start-a-load-over" in printed(shop, "inbox rerun --id", event_id)
+    assert "after all, follow docs/operate/recovery.md#start-a-load-over" in printed(shop, "inbox rerun --id", event_id)
     undone = loaded(shop)
     drop(shop, "b.csv")
     assert loaded(shop) - undone == EACH_ROW_ONCE

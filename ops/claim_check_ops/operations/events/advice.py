@@ -38,7 +38,7 @@ ITEMS_ARE_NOT_ROWS: Final = (
 
 _REPEAT_IF_KNOWN: Final = (
     f"{REPEAT_CALL}. If the sender sets no event IDs, or the event's inbox row has expired by then, that can apply "
-    "data twice, so follow docs/runbook.md#republish-an-event instead"
+    "data twice, so follow docs/operate/recovery.md#republish-an-event instead"
 )
 
 _REPEAT_UPLOAD: Final = (
