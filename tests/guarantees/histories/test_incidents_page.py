@@ -302,6 +302,7 @@ def test_every_kind_of_failure_alarm_is_tested_with_a_simulated_incident():
     kinds = dict(re.findall(r"^\| \[(\w+)\]\(\.\./runbook\.md#alarm-(\w+)\)", reference, re.MULTILINE))
     tested = {alarm for incident in INCIDENTS for alarm in (incident.alarm, *incident.also)}
     tested |= {alarm for *_, deadlines in SLOW_INCIDENTS + BUSY_INCIDENTS for alarm in deadlines}
+    tested = {re.sub(r"^\w+(?=Function|Undelivered)", "", alarm) for alarm in tested}  # without a function's prefix
     untested = set(kinds.values()) - {kinds.get(alarm) for alarm in tested}
     healthy = {"redriverunning"}  # a redrive is no incident
     assert untested == healthy, "Fix: add an incident that fires the alarm to INCIDENTS or SLOW_INCIDENTS."
