@@ -177,6 +177,12 @@ class ReservedPaths(Paths):
     def _is_overdue(self) -> bool:
         return self._deadline.remaining() <= 0
 
+    def _is_writing(self) -> bool:
+        return _BEING_WRITTEN in self._saved.values() and not self._is_overdue()
+
+    def _has_waited_too_long(self) -> bool:
+        return monotonic() >= self._gives_up_at
+
     def _blockers(self, names: set[str]) -> list[ReservedPaths]:
         """Return the messages that have these paths, or may still touch them. That can't harm a retrying handler."""
         return [
@@ -203,7 +209,7 @@ class ReservedPaths(Paths):
         with changed:
             while not self._take(names):
                 self._turn.has_waited = True
-                if monotonic() >= self._gives_up_at or (in_handler and self._is_time_to_abort(names)):
+                if self._is_time_to_abort(names) if in_handler else self._has_waited_too_long():
                     return False
                 changed.wait(_POLL_SECONDS)
         return True
@@ -211,12 +217,14 @@ class ReservedPaths(Paths):
     def _is_time_to_abort(self, names: set[str]) -> bool:
         """Start or read the owners' timers. Waiters share them, or each in turn could hold up an owner for as long."""
         owners = self._blockers(names)
-        if any(_BEING_WRITTEN in owner._saved.values() for owner in owners):
-            return False  # this handler's cleanup could damage the file
+        if any(owner._is_writing() for owner in owners):
+            # An abort would make the owner start over, so a long download would never finish. But two messages that are
+            # both writing may be holding each other up.
+            return self._is_writing() and self._has_waited_too_long()
         limit = monotonic() + min(_WAIT_SECONDS, _WAIT_SHARE * self._deadline.remaining())
         for owner in owners:
             owner._aborts_waiters_at = min(owner._aborts_waiters_at, limit)
-        return any(monotonic() >= owner._aborts_waiters_at for owner in owners)
+        return self._has_waited_too_long() or any(monotonic() >= owner._aborts_waiters_at for owner in owners)
 
     def _take_from_overdue(self) -> bool:
         """Take the paths if their handlers are all overdue, and so can no longer download or commit."""

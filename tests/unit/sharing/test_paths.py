@@ -179,7 +179,9 @@ def test_handlers_that_are_aborted_behind_a_slow_one_complete_in_the_same_attemp
 
 
 @pytest.mark.usefixtures("impatient")
-def test_a_handler_is_not_aborted_while_the_file_is_being_written(world, path):
+@pytest.mark.parametrize("longest_wait", [0, 60])
+def test_a_handler_is_not_aborted_while_the_file_is_being_written(world, path, monkeypatch, longest_wait):
+    monkeypatch.setattr(LONGEST_WAIT, longest_wait)
     waits = []
 
     class Slow(io.BytesIO):
@@ -188,6 +190,7 @@ def test_a_handler_is_not_aborted_while_the_file_is_being_written(world, path):
                 waits.append(pool.submit(stream_of(b"second", second).save, path))
                 wait_for(lambda: second.turn.has_waited, "the second message to wait")
                 with paths._users.get().changed:
+                    assert waiters() == 1
                     assert not second.paths._is_time_to_abort(first.paths._held)
             return super().read(size)
 
@@ -235,11 +238,14 @@ def test_an_owner_that_waits_for_disk_space_does_not_count_as_writing(world, pat
     assert verdicts == [True]  # the second message may be the one that has the space
 
 
-def test_the_wait_for_a_download_that_is_held_up_ends_too(world, path, monkeypatch):
+@pytest.mark.parametrize("cause", ["overdue", "another download"])
+def test_the_wait_for_a_download_that_is_held_up_ends_too(world, path, monkeypatch, cause):
     monkeypatch.setattr(LONGEST_WAIT, 0)
-    with new_permit(world) as first, new_permit(world) as second:
+    with new_permit(world) as first, new_permit(world, 900) as second:
         first.paths.reserve(path, before_waiting=list)
-        with first.paths.writing(path), pytest.raises(StartOver):
+        world.clock.advance(60 if cause == "overdue" else 0)
+        meanwhile = nullcontext() if cause == "overdue" else second.paths.writing(path.with_name("other"))
+        with first.paths.writing(path), meanwhile, pytest.raises(StartOver):
             stream_of(b"second", second).save(path)
 
 
