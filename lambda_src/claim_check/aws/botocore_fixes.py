@@ -9,11 +9,12 @@ import json
 import re
 import threading
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
+from botocore import awsrequest
 from botocore.exceptions import DataNotFoundError, HTTPClientError
 from botocore.loaders import Loader, instance_cache
 from botocore.parsers import ResponseParserFactory
@@ -85,6 +86,38 @@ class _CheckedParser:
         except ValueError:
             return True
         return False
+
+
+# --- Uploads that stall ----------------------------------------------------------------------------------------------
+
+
+def set_send_timeout(client: Any, seconds: float) -> None:
+    """Let a new client's requests stall for up to ``seconds`` while sending, when urllib3 applies the connect timeout.
+
+    Raising that timeout is no substitute, because it applies to each of a host's addresses in turn. If S3 couldn't be
+    reached, the function would time out first, and the outage would use up the message's attempts.
+    """
+    http_session = getattr(getattr(client, "_endpoint", None), "http_session", None)
+    pools = getattr(http_session, "_pool_classes_by_scheme", {})
+    for scheme, name in (("http", "AWSHTTPConnectionPool"), ("https", "AWSHTTPSConnectionPool")):
+        if hasattr(awsrequest, name):
+            pools[scheme] = _patient(getattr(awsrequest, name), seconds)
+
+
+@cache
+def _patient(pool: Any, seconds: float) -> Any:
+    if pool.ConnectionCls.__module__.startswith("vcr."):
+        return pool  # vcrpy's class opens no socket, and a subclass of it would outlive its cassette
+
+    class Connection(pool.ConnectionCls):  # type: ignore[misc]
+        def request(self, *arguments: object, **options: object) -> None:
+            if self.sock is None:
+                self.connect()
+            self.timeout = seconds  # the pool sets the connect timeout again before each request
+            self.sock.settimeout(seconds)
+            super().request(*arguments, **options)
+
+    return type(pool.__name__, (pool,), {"ConnectionCls": Connection})
 
 
 # --- Forked processes ------------------------------------------------------------------------------------------------

@@ -44,7 +44,7 @@ def s3(aws):  # noqa: ARG001 - sets the endpoint
     client.close()
 
 
-def test_an_upload_may_stall_for_20_seconds(s3, monkeypatch):
+def test_an_upload_may_stall_for_20_seconds_and_must_connect_in_3(s3, monkeypatch):
     timeouts = {"connect": [], "sendall": []}
 
     def record(kind, name):
@@ -62,7 +62,8 @@ def test_an_upload_may_stall_for_20_seconds(s3, monkeypatch):
     record(ssl.SSLSocket, "sendall")
     for _ in ("a new connection", "the same again"):
         S3ObjectStore(s3).put_if_absent(body=io.BytesIO(CONTENT), **OBJECT, **PAYLOAD)
-    assert set(timeouts["connect"]) == set(timeouts["sendall"]) == {20}
+    assert set(timeouts["connect"]) == {3}
+    assert set(timeouts["sendall"]) == {20}
 
 
 def test_uploads_and_presigned_urls_are_the_same_with_and_without_awscrt(aws, s3, monkeypatch):
