@@ -1,4 +1,14 @@
-"""The *sales* example: a pipeline that stores shops' sales reports in PostgreSQL."""
+"""The *sales* example: a pipeline that stores shops' sales reports in PostgreSQL.
+
+The app includes it if the context value `claim-check:database-secret` names the database's secret. The stack creates
+no tables. Before you send a report, run `claim-check db migrate`, and then the statements in `TABLES` in
+`claim_check_examples/sales.py`, as the database user that the secret names.
+
+A history file's name, without its folder, says which shop it belongs to: `history/2026/paris.csv` is the shop `paris`.
+Each file adds to its shop's totals, so a sale that's exported again, in another folder, as `paris.csv.gz`, or under a
+new event ID, is counted twice. If shops upload by SFTP, give `load_from` a `suffix`, or it also loads
+`paris.csv.filepart`.
+"""
 
 from pathlib import Path
 from typing import Any

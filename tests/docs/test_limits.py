@@ -7,8 +7,7 @@ import aws_cdk as cdk
 import pytest
 from aws_cdk.assertions import Match, Template
 
-from claim_check.dynamodb import items, reads
-from claim_check.handler import commit
+from claim_check.dynamodb import items
 from claim_check.handler.loads import items as load_items
 from claim_check.inbox.kept_messages import COPY_BYTES, KEPT_MESSAGE_BYTES
 from claim_check.messages import event
@@ -17,7 +16,6 @@ from claim_check.rows import header
 from claim_check.spec import limits, object_keys
 from claim_check.spec.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS
 from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
-from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS
 from claim_check.webhooks import handler, https
 from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor, FifoOptions, InvalidSettingsError
 from claim_check_cdk.consumers import queue_consumer, retry_for
@@ -27,7 +25,6 @@ from claim_check_cdk.routes import subscription_filters
 from claim_check_cdk.routes.key_filters import _MAX_COMPLEXITY
 from claim_check_cdk.routes.notifications import EVENTS
 from claim_check_cdk.stores import postgres_store
-from claim_check_ops.operations.find import search
 from tests.support.pages import DOCS, EXAMPLES
 
 ROWS = dict(re.findall(r"^\| (.+?) \| (.+) \|$", (DOCS / "limits.md").read_text(encoding="utf-8"), re.MULTILINE))
@@ -56,7 +53,6 @@ CONSTANTS = {
     "Temporary storage": (limits.LAMBDA_MIN_TEMP_MIB, limits.LAMBDA_MAX_TEMP_MIB),
     "Payload read whole with `read()`": (limits.DEFAULT_MEMORY_MIB - limits.FUNCTION_BASE_MEMORY_MIB,),
     "Code and dependencies, unzipped": (limits.LAMBDA_MAX_CODE_BYTES / MIB,),
-    "Environment variables, including the library's": (limits.LAMBDA_MAX_ENV_BYTES / KIB,),
     "Policies of the function's role": (limits.IAM_MAX_ROLE_POLICY_CHARACTERS,),
     "Time for one message": (limits.SQS_MAX_VISIBILITY_SECONDS / 3600,),
     "Messages handled at once in a worker": (1, queue_consumer._MAX_RECORDS_OF_WORKER),
@@ -66,14 +62,11 @@ CONSTANTS = {
     "How long S3, SQS, or the inbox can be down before messages are dead-lettered": (DEFAULT_OUTAGE_SECONDS / 3600,),
     "Writes in a DynamoDB transaction": (limits.TRANSACTION_MAX_ITEMS - 1, limits.TRANSACTION_MAX_BYTES / 1e6),
     "DynamoDB item": (limits.DYNAMODB_MAX_ITEM_BYTES / KIB, items.MAX_DIGITS),
-    "Attributes of an item that `tx.get` compares": (reads.MAX_ATTRIBUTES,),
-    "Handler calls per attempt when an item from `tx.get` keeps changing": (commit.MAX_CALLS,),
     "Rejects of one file": (limits.DEFAULT_MEMORY_MIB - limits.FUNCTION_BASE_MEMORY_MIB,),
     "Length of a row": (limits.MAX_ROW_CHARACTERS,),
     "Gzip file after decompression": (limits.GZIP_ROWS_BYTES / MIB, limits.GZIP_ROWS_RATIO),
     "Batch in a load": (load_items.MAX_ITEMS, load_items.MAX_BYTES / MIB, load_items.BATCH_SECONDS),
     "Message kept for `claim-check inbox rerun`": (KEPT_MESSAGE_BYTES / KIB,),
-    "Age at which reconciliation checks a payload": (limits.RECONCILE_GRACE_SECONDS / DAY_SECONDS,),
     "Upload size": (limits.S3_MAX_SINGLE_PUT_BYTES / GIB,),
     "Time to start an upload": (limits.UPLOAD_GRANT_SECONDS / 60, limits.UPLOAD_GRANT_MAX_SECONDS / 3600),
     "Unconfirmed uploads are kept for": (limits.UNCONFIRMED_SECONDS / DAY_SECONDS,),
@@ -86,9 +79,7 @@ CONSTANTS = {
         round(sum(limits.WEBHOOK_DELAYS) / 60),
         webhook_delivery._MAX_DELAYS / 3600,
     ),
-    "Deliveries that are waiting for a retry": (limits.SQS_MAX_IN_FLIGHT,),
     "Lifetime of a payload URL": (handler.LINK_SECONDS / 3600,),
-    "Events queued by a reconciliation": (limits.INGEST_RECONCILE_RATE,),
     "Messages per invocation": (1, queue_consumer._MAX_BATCH),
     "Concurrent invocations": (queue_consumer._MAX_CONCURRENCY, queue_consumer._MAX_CONCURRENCY_OF_STORE),
     "PostgreSQL connections that an app's constructs may open": (postgres_store._MAX_CONNECTIONS,),
@@ -97,14 +88,7 @@ CONSTANTS = {
     "Copy of a blocking or skipped message": (COPY_BYTES / KIB,),
     "SNS subscription filter": (subscription_filters._MAX_ATTRIBUTES, subscription_filters._MAX_COMBINATIONS),
     "Filters with both a prefix and a suffix in one EventBridge rule": (_MAX_COMPLEXITY, _MAX_COMPLEXITY // 2),
-    "Filters with both a prefix and a suffix in an account and Region": (
-        limits.EVENTBRIDGE_MAX_WILDCARD_RULES,
-        limits.EVENTBRIDGE_MAX_WILDCARD_RULES * _MAX_COMPLEXITY,
-    ),
-    "Event pattern of a bucket's first rule": (limits.EVENTBRIDGE_PATTERN_CHARACTERS,),
-    "Session policy of one tenant, with `isolate_tenants`": (MAX_POLICY_CHARACTERS,),
     "Filters on a bucket that notifies queues directly": (limits.S3_NOTIFICATIONS_PER_BUCKET / len(EVENTS),),
-    "Rows that `claim-check find` reads from each table": (search.MAX_ROWS,),
 }
 """The first numbers of each row, in the units that the row uses."""
 

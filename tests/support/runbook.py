@@ -9,7 +9,7 @@ _DOCS = Path(__file__).parents[2] / "docs"
 RUNBOOK = (_DOCS / "runbook.md").read_text(encoding="utf-8")
 RECOVERY = (_DOCS / "operate" / "recovery.md").read_text(encoding="utf-8")
 DAY_TO_DAY = (_DOCS / "operate" / "day-to-day.md").read_text(encoding="utf-8")
-SECURITY = (_DOCS / "deploy" / "security.md").read_text(encoding="utf-8")
+ERASE = (_DOCS / "deploy" / "erase.md").read_text(encoding="utf-8")
 
 _COMMAND = re.compile(r"`((?:claim-check|aws|cdk) [^`\n]+)`|^(?: {4})?((?:claim-check|aws|cdk) .+)$", re.MULTILINE)
 _SCRIPT = re.compile(r"^<!-- include: [^\n]*\n```.*?^```$", re.DOTALL | re.MULTILINE)
@@ -41,7 +41,7 @@ def section(heading: str, page: str = RUNBOOK + RECOVERY) -> str:
 
 def erasure_commands() -> list[str]:
     """The dry run that erasing the tenant ``acme`` starts with, and the command that erases it."""
-    lines = [line for line in commands_in(section("Erase data", SECURITY)) if line.startswith("claim-check erase --")]
+    lines = [line for line in commands_in(ERASE) if line.startswith("claim-check erase --")]
     return [line.partition(" --json")[0] for line in lines[:2]]
 
 

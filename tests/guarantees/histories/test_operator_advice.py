@@ -10,7 +10,7 @@ from claim_check import InvalidPayload, RetryLater
 from claim_check.settings import IngestSettings
 from claim_check_cdk import ArchiveOptions, DlqMonitor, FifoOptions, ForeignMessages, S3Ingest
 from claim_check_ops.shell.text import iso
-from tests.support.runbook import SECURITY, commands_in, erasure_commands, row_about, section
+from tests.support.runbook import ERASE, commands_in, erasure_commands, row_about, section
 from tests.support.simulation.shop import APPLY_DELETE, APPLY_PUT, HANDLER_PACKAGE, TENANT, Broken, csv_file, inline
 from tests.support.simulation.subscribers import CONSUMERS, Subscribers
 
@@ -210,7 +210,7 @@ def test_a_tenant_that_is_erased_after_its_backlog_blocks_no_group_and_leaves_no
     system.publish("a", "b")
     system.publish("inline", payload=inline())
 
-    if "wait for its messages to be processed" in section("Erase data", SECURITY):
+    if "wait for its messages to be processed" in ERASE:
         system.drain()
     check, fix = (command.replace("acme", TENANT) for command in erasure_commands())
     assert [account.cli(command).exit_code for command in (check, fix)] == [0, 0]
