@@ -69,7 +69,8 @@ class Function:
             aws_request_id=str(uuid.uuid4()),
             get_remaining_time_in_millis=lambda: self.remaining_seconds() * 1000,
         )
-        with self._account.process(self.variables):
+        # Lambda's own variables would make all simulated functions share the notes that a consumer keeps in /tmp.
+        with self._account.process({"POWERTOOLS_METRICS_DISABLED": "false"} | self.variables):
             try:
                 self._handler = self._handler or handlers.wired(self.entry_point)
                 invocation.response = self._handler(event, context)
