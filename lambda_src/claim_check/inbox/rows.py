@@ -229,7 +229,7 @@ class InboxRow:
         return self.state == "COMPLETED"
 
     @property
-    def is_given_up(self) -> bool:
+    def is_skipped_or_erased(self) -> bool:
         """Whether an operator completed the event, by skipping or erasing it."""
         return self.status in {Status.SKIPPED, Status.ERASED}
 
@@ -359,7 +359,7 @@ class InboxRow:
     @property
     def operator_decision(self) -> str | None:
         """The word to show if an operator has decided the event: ``SKIPPED``, ``ERASED``, or ``DELETED``."""
-        return self.status.name if self.is_given_up or self.status is Status.DELETED else None
+        return self.status.name if self.is_skipped_or_erased or self.status is Status.DELETED else None
 
     # --- What the row is about --------------------------------------------------------------------------------------
 

@@ -94,6 +94,7 @@ class ReservedPaths(Paths):
         self._is_retrying = True
 
     def reserve(self, path: Path, *, before_waiting: Callable[[], None]) -> None:
+        """Take the path's lock, or raise `StartOver` if it doesn't become free soon."""
         names = _names_of(path)
         if not names:
             return
@@ -140,6 +141,7 @@ class ReservedPaths(Paths):
                 super().remove(path)
 
     def check(self) -> None:
+        """Raise `StartOver` if another handler may have changed one of the files."""
         if not self._held or self._is_retrying:
             return
         with _users.get().changed:
@@ -184,7 +186,10 @@ class ReservedPaths(Paths):
         return monotonic() >= self._gives_up_at
 
     def _blockers(self, names: set[str]) -> list[ReservedPaths]:
-        """Return the messages that have these paths, or may still touch them. That can't harm a retrying handler."""
+        """Return the messages that hold these paths, or whose aborted handler may still delete them.
+
+        The second kind doesn't block a handler that has caught its own abort, because that call will never commit.
+        """
         return [
             other
             for other in self._others()
@@ -215,7 +220,11 @@ class ReservedPaths(Paths):
         return True
 
     def _is_time_to_abort(self, names: set[str]) -> bool:
-        """Start or read the owners' timers. Waiters share them, or each in turn could hold up an owner for as long."""
+        """Return whether a waiting handler must give up.
+
+        The timer belongs to the path's owner. If each waiter had its own, a row of them could keep an owner that needs
+        their lock waiting for the sum of those times.
+        """
         owners = self._blockers(names)
         if any(owner._is_writing() for owner in owners):
             # An abort would make the owner start over, so a long download would never finish. But two messages that are

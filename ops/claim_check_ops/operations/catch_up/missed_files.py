@@ -476,7 +476,7 @@ def _row_under_other_option(file: File, candidates: Sequence[InboxRow]) -> Inbox
     if row is None or file.is_current:
         return row
     is_of_earlier_upload = row.updated_at + 1 < file.written_at  # S3 can round a time up to the second
-    was_loaded = row.is_completed and not row.is_given_up  # otherwise, an operator may have updated the row
+    was_loaded = row.is_completed and not row.is_skipped_or_erased  # otherwise, an operator may have updated the row
     return row if was_loaded and not is_of_earlier_upload else None
 
 

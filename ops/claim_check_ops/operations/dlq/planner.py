@@ -337,7 +337,9 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
     if message.replaced:
         return Planned(message, "done", destination, REPLACED, "its event's file has been replaced")
     if row.is_completed and not message.is_conflict:
-        text = f"its event was {row.status.name.lower()}" if row.is_given_up else "its event is already completed"
+        text = (
+            f"its event was {row.status.name.lower()}" if row.is_skipped_or_erased else "its event is already completed"
+        )
         return Planned(message, "done", destination, ALREADY_COMPLETED, text)
     return None
 

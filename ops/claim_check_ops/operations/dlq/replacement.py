@@ -216,7 +216,7 @@ class Replacement:
 
     def _is_received(self, now: float) -> bool:
         has_file = self.row.event_fingerprint == self.new.fingerprint
-        if self.row.is_given_up or not has_file:
+        if self.row.is_skipped_or_erased or not has_file:
             return False
         return self.row.is_completed or (self.message.replaced and _is_in_the_queue(self.row, now))
 

@@ -62,7 +62,7 @@ class Moved:
     final: bool = False
     paused: bool = False
     has_waited: bool = False
-    is_given_up: bool = False
+    is_skipped_or_erased: bool = False
     checked_at: float = float("-inf")
     baseline: Baseline = field(default_factory=Baseline)
     crash_watch: CrashWatch = field(default_factory=CrashWatch)
@@ -83,8 +83,8 @@ class Moved:
         is_of_copy = row.sqs_message_id == self.copy_sqs_message_id
         self.paused = row.status is Status.PAUSED and is_of_copy
         self.has_waited |= row.status is Status.WAITING and is_of_copy
-        self.is_given_up = row.is_given_up
-        if self.is_given_up:
+        self.is_skipped_or_erased = row.is_skipped_or_erased
+        if self.is_skipped_or_erased:
             self._record("failed", row.display.code, final=True)
         elif row.is_completed:  # by this copy, or by another delivery of the event
             self._record("completed", final=True)
@@ -103,7 +103,7 @@ class Moved:
         self.final |= final
 
     def document(self) -> dict[str, Any]:
-        internal = {"baseline", "crash_watch", "has_waited", "is_given_up", "checked_at"}
+        internal = {"baseline", "crash_watch", "has_waited", "is_skipped_or_erased", "checked_at"}
         return camel_case({name: value for name, value in asdict(self).items() if name not in internal})
 
 

@@ -296,7 +296,7 @@ class Redrive:
             self._wait(1.0)
             self._report.update(self._dlq.inbox, self._runtime.monotonic)
         self._report.canary_lost_place = False
-        if copy.is_given_up and copy.code:
+        if copy.is_skipped_or_erased and copy.code:
             raise Stopped(f"{name} was {copy.code.lower()} by an operator, not processed")
         if copy.outcome == "failed":
             self._report.canary_lost_place = bool(advice)

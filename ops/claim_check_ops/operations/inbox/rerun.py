@@ -240,7 +240,7 @@ class RerunPlanner(RedrivePlanner):
         if message.is_conflict:
             text = f"a different event has the same idempotency key; export it, and publish its content {NEW_IDENTITY}"
             return Planned(message, "stay", None, ErrorCode.CONFLICT, text)
-        if message.row is not None and message.row.is_given_up:
+        if message.row is not None and message.row.is_skipped_or_erased:
             text = "its event was erased"
             if message.row.status is Status.SKIPPED:
                 text = f"its event was accepted and then skipped; rerun it with --id {shlex.quote(message.row.key)}"

@@ -136,7 +136,7 @@ class InboxComparison:
             missing.replaced[row.key] = present
 
     def _is_lost_record(self, row: InboxRow, present: InboxRow | None) -> bool:
-        return present is None and row.ttl > self._now and (row.is_given_up or row.status is Status.DELETED)
+        return present is None and row.ttl > self._now and (row.is_skipped_or_erased or row.status is Status.DELETED)
 
     def _is_missing_from_group(self, row: InboxRow, present: InboxRow | None) -> bool:
         if not is_fifo(self._settings.queue_url) or not was_processed(row):
@@ -208,7 +208,7 @@ class InboxComparison:
         if _is_id_reused(row, present):
             return row.ttl > self._now
         if present.is_completed:
-            return (present.was_skipped and was_processed(row)) or (is_named and present.is_given_up)
+            return (present.was_skipped and was_processed(row)) or (is_named and present.is_skipped_or_erased)
         was_given_up = (row.status is Status.DELETED) != (present.status is Status.DELETED)
         was_given_up |= row.is_dead_letter and not present.is_dead_letter
         return row.can_be_rerun or was_given_up or is_named
@@ -271,7 +271,7 @@ def _is_undone(row: InboxRow, present: InboxRow | None) -> bool:
 
 
 def _is_id_reused(row: InboxRow, present: InboxRow | None) -> bool:
-    if present is None or not present.is_completed or present.is_given_up or not was_processed(row):
+    if present is None or not present.is_completed or present.is_skipped_or_erased or not was_processed(row):
         return False
     fingerprints = {row.event_fingerprint, present.event_fingerprint}
     return len(fingerprints - {PINNED_FINGERPRINT}) > 1  # a file's row gets a real fingerprint when once_per is set
