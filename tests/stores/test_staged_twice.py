@@ -517,3 +517,26 @@ def test_a_load_that_skips_bad_events_loses_no_others(store, tmp_path):
         (tmp_path / name).write_text(name)
     assert store.deliver(lambda _, tx: tx.load("abcdefghijklmnop", save)) == []
     assert store.staged() == good
+
+
+def test_a_load_loses_no_others_if_the_iterator_of_its_events_raises(store):
+    def save(batch, tx):
+        with suppress(ClaimCheckError):
+            store.outbox.stage_many((event("" if name in "dp" else name) for name in sorted(batch)), tx)
+
+    assert store.deliver(lambda _, tx: tx.load("abcdefghijklmnop", save)) == []
+    assert store.staged() == [*"abcefghijklmno"]
+
+
+@pytest.mark.parametrize("rival, error", [("a", Conflict), ("b", Conflict), ("ab", AlreadyStaged)])
+def test_events_that_a_rival_commits_meanwhile_are_a_repeat_only_if_they_all_are(rival, error):
+    store = DynamoDb()  # in PostgreSQL, the rival would wait
+
+    def race():
+        with store.outbox.transaction() as tx:
+            store.outbox.stage_many(map(event, "ab"), tx)
+            stage_many(store, rival)
+
+    with pytest.raises(error):
+        race()
+    assert store.staged() == [*rival]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from claim_check.errors import AlreadyStaged, InvalidSetting, PermanentError
@@ -112,6 +112,9 @@ class BaseTransaction(ABC):
 
     _has_event_without_id = False
     """Whether an event was staged with a generated ID, so that a repeat wouldn't be recognized as a duplicate."""
+
+    _staged_together: Sequence[Sequence[str | None]] = ()
+    """See `note_staged_together`."""
 
     _is_standalone = False
     """Whether this transaction comes from ``outbox.transaction()``, rather than being passed to a handler."""
@@ -272,6 +275,21 @@ def note_standalone(transaction: object) -> None:
     """Mark a transaction as one that commits independently, even if it was opened inside a handler."""
     if isinstance(transaction, BaseTransaction):
         transaction._is_standalone = True  # noqa: SLF001 - same module
+
+
+def is_batch_of_several(transaction: object) -> bool:
+    """Return whether a transaction is that of a load's batch that can still be split."""
+    return isinstance(transaction, BaseTransaction) and transaction._batch_items > 1  # noqa: SLF001 - same module
+
+
+def note_staged_together(transaction: object, keys: Sequence[str | None]) -> None:
+    """Record the outbox keys of one ``stage_many`` call, with None for an event that has no ID."""
+    if isinstance(transaction, BaseTransaction) and len(keys) > 1:
+        transaction._staged_together = (*transaction._staged_together, keys)  # noqa: SLF001 - same module
+
+
+def staged_together(transaction: object) -> Sequence[Sequence[str | None]]:
+    return getattr(transaction, "_staged_together", ())
 
 
 def note_uncaught_duplicate(transaction: object, event_type: str) -> None:
