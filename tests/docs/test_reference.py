@@ -83,13 +83,28 @@ def test_the_index_has_each_commands_options_and_source() -> None:
     assert "[Source](../../ops/claim_check_ops/cli/dlq" in redrive
 
 
+ONLY_SET_BY_CONSTRUCTS = {
+    "DeadLetterSettings",
+    "ForwarderSettings",
+    "IngestSettings",
+    "LedgerSettings",
+    "MigrationSettings",
+    "ReconcilerSettings",
+    "ReconciliationSettings",
+    "WebhookSettings",
+}
+
+
 def test_every_setting_is_documented() -> None:
     ours = [kind for kind in subclasses(settings.Settings) if kind.__module__.startswith("claim_check.")]
     assert settings.ConsumerSettings in ours
     for kind in ours:
         inherited = {one.name for base in kind.__bases__ if is_dataclass(base) for one in fields(base)}
-        names = {kind.variable(one.name) for one in fields(kind) if one.name not in inherited}
-        assert names <= rows("settings.md").keys(), kind
+        names = {one.name for one in fields(kind)} - inherited
+        if kind.__name__ in ONLY_SET_BY_CONSTRUCTS:
+            assert names <= set(re.findall(r"^ +(\w+): ", kind.__doc__, re.MULTILINE)), kind
+        else:
+            assert set(map(kind.variable, names)) <= rows("settings.md").keys(), kind
 
 
 def test_every_metric_is_described_with_its_unit() -> None:

@@ -143,7 +143,7 @@ def page(shop):
         "DLQ": dlqs,
         "(?<!dead-letter )queue": [arn for arn in arns("sqs", "Queue") if arn not in dlqs],
         "payload": [arn for arn in arns("s3", "Bucket") if arn not in archives],
-        "drop": arns("s3", "drops"),
+        "partner": arns("s3", "drops"),
         "archive": archives,
         "PostgreSQL": [],
     }
@@ -365,7 +365,7 @@ def test_ingest_commands_work_with_their_documented_policies(shop, page, operato
     assert "PRESENT" in operator(page.of_command(OTHER, "ingest show")).run("ingest show a.txt")
     shop.aws.s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration={})
     shop.aws.s3.put_object(Bucket=bucket, Key="missed.txt", Body=b"b")
-    run = operator(page.of_role("Ingest: IngestReconciler")).run
+    run = operator(page.of_role("Ingest reconciler")).run
     wait_until(lambda: run("ingest reconcile --grace 0 --queue")["queued"], what="the missed object")
 
 

@@ -50,8 +50,8 @@ class DocumentedPolicies:
         return statements
 
     def of_role(self, heading: str) -> list[dict]:
-        """The actions in the table of a function's role, which names its resources by another stack's logical IDs."""
-        return [{"Effect": "Allow", "Action": row[0].strip("`"), "Resource": "*"} for row in table_rows(heading)]
+        """The actions in the table of a function's role, on any resource."""
+        return [{"Effect": "Allow", "Action": _ACTION.findall(row[1]), "Resource": "*"} for row in table_rows(heading)]
 
     def to_find_the_deployment(self) -> list[dict]:
         return [one for _, needs in table_rows("Find the deployment") for one in self._statements(needs, "*")]

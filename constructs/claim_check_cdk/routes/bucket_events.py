@@ -1,6 +1,6 @@
 """Routes a bucket's "Object Created" events to a pipeline's queue.
 
-See `docs/internals/decisions.md#dropped-files-arrive-through-eventbridge`.
+See `docs/internals/decisions.md#partner-files-arrive-through-eventbridge`.
 """
 
 from __future__ import annotations
@@ -116,7 +116,7 @@ def _refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
 
     The bucket must have an explicit name, and be in another stack with the same stage, account, and Region as
     ``scope``. Any other bucket is returned unchanged. A reference could cause a circular dependency: see
-    `docs/internals/decisions.md#a-drop-bucket-in-another-stack-is-named-not-referenced`.
+    `docs/internals/decisions.md#queue-policies-name-the-bucket-by-text`.
     """
     cfn = bucket.node.default_child
     stack = top_level_stack(scope)

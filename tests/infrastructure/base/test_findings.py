@@ -75,5 +75,9 @@ def ids_in(file):
 
 def test_the_manual_lists_every_finding_with_its_severity():
     page = (PROJECT / "docs" / "reference" / "template-rules.md").read_text(encoding="utf-8")
-    listed = dict(re.findall(r"^\| `claim-check:([\w-]+)` \| (\w+) \|", page, re.MULTILINE))
+    listed = {
+        name: severity
+        for severity, rules in re.findall(r"^### (Error|Warning|Info)(.*?)(?=^#)", page, re.MULTILINE | re.DOTALL)
+        for name in re.findall(r"^- `claim-check:([\w-]+)`: ", rules, re.MULTILINE)
+    }
     assert listed == {name: severity_of(name).name.title() for file in SOURCES for name in ids_in(file)}
