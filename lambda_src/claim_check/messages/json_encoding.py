@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import math
 from collections.abc import Mapping
@@ -28,10 +29,17 @@ _LIMIT: Final = (
 
 def encode_json(document: object) -> bytes:
     """Encode a document as compact UTF-8 JSON. Raises `InvalidEvent` if it can't be encoded."""
+    # A model is dumped into as many new dicts as it has parts, and collections among them would triple the time.
+    pauses_collection = hasattr(type(document), "model_dump") and gc.isenabled()
     try:
+        if pauses_collection:
+            gc.disable()
         return _encoded_quickly(document).encode()
     except (TypeError, ValueError, RecursionError, UnsupportedValue):
         pass  # `json` can't write every kind of key or mapping, or say where a bad value is.
+    finally:
+        if pauses_collection:
+            gc.enable()
     try:
         return _encoded(document).encode()
     except UnsupportedValue as error:
