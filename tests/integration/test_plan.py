@@ -8,6 +8,7 @@ from __future__ import annotations
 import itertools
 import json
 import math
+import os
 import subprocess
 import sys
 import time
@@ -195,5 +196,6 @@ for seed in range(40):
 
 @pytest.mark.usefixtures("clients")
 def test_a_producer_logs_no_more_than_the_plan_assumes():
-    done = subprocess.run([sys.executable, "-c", PUBLISH], cwd=ROOT, capture_output=True, check=True)
+    environment = os.environ | {"POWERTOOLS_METRICS_DISABLED": "false"}
+    done = subprocess.run([sys.executable, "-c", PUBLISH], cwd=ROOT, env=environment, capture_output=True, check=True)
     assert 0 < len(done.stdout) / 40 <= assumed.PUBLISH_LOG_BYTES
