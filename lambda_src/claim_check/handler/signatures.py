@@ -27,8 +27,8 @@ _NAMES_OF_TX: Final = frozenset({"tx", "_tx", "transaction"})
 def takes_transaction(handler: Callable[..., Any], names: tuple[str, ...], name: str) -> bool:
     """Return whether to pass a handler all of the arguments in ``names``, rather than all but the last.
 
-    A decorator that takes ``*args`` leaves that to the function inside it. But it may supply other arguments, so
-    the function inside an application's decorator is never rejected.
+    A decorator that takes the transaction in ``*args`` leaves that to the function inside it. But it may supply other
+    arguments, so the function inside an application's decorator is never rejected.
 
     Raises:
         InvalidSetting: The handler can be called in neither way.
@@ -42,7 +42,7 @@ def takes_transaction(handler: Callable[..., Any], names: tuple[str, ...], name:
         except (TypeError, ValueError):  # some compiled functions have no signature
             return True
         inner = _undecorated(handler)
-        if inner is None or all(one.kind is not one.VAR_POSITIONAL for one in signature.parameters.values()):
+        if inner is None or not _passes_on(signature, names):
             break
         is_decorated |= not is_our_wrapper(handler)
         handler = inner
@@ -66,6 +66,11 @@ def is_our_wrapper(handler: object) -> bool:
     """Return whether a function is one of this library's decorators around another."""
     module: str = getattr(handler, "__globals__", {}).get("__name__", "")  # `wraps` overwrites __module__
     return module.startswith("claim_check.") and hasattr(handler, "__wrapped__")
+
+
+def _passes_on(signature: inspect.Signature, names: tuple[str, ...]) -> bool:
+    """Return whether the transaction would land in ``*args``, rather than in a parameter of its own."""
+    return any(one.kind is one.VAR_POSITIONAL for one in list(signature.parameters.values())[: len(names)])
 
 
 def _binds(bind: Callable[..., object], arguments: tuple[str, ...]) -> bool:

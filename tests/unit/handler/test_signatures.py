@@ -63,6 +63,7 @@ ACCEPTED = {
     "any arguments": lambda *arguments: needs_tx(*arguments),
     "decorator adds one": forwarding(lambda message, tx, _session: needs_tx(message, tx), "session"),
     "decorator adds a keyword": forwarding(lambda message, *, session: short(message), session="session"),
+    "decorator keeps tx": wraps(short)(lambda message, tx, *more: needs_tx(message, tx, *more)),
     "decorator takes tx": forwarding(wraps(short)(lambda message, tx: needs_tx(message, tx))),
 }
 
