@@ -71,9 +71,10 @@ _DAYS_TO_REDRIVE: Final = 3
 _ARCHIVED: Final = f"{ARCHIVE_PREFIX}*"
 _ONE_EACH: Final = "use one DlqMonitor per DLQ, and give each queue its own DLQ"
 _KEEP_MONITOR: Final = (
-    "a dead_letter_retention over 14 days creates a DlqMonitor too. If your own is deployed, keep that monitor, "
-    "because removing it orphans its archive: leave dead_letter_retention out, and give the monitor "
-    f"archive=ArchiveOptions(keep=…). Otherwise, {_ONE_EACH}"
+    "a dead_letter_retention over 14 days creates a DlqMonitor too. If either is deployed, keep that monitor, because "
+    "removing it orphans its archive. To keep your own, leave dead_letter_retention out, and give the monitor "
+    "archive=ArchiveOptions(keep=…). If pipelines share the DLQ, pass dead_letter_retention to only one, whose archive "
+    "serves them all"
 )
 _REASON: Final = "Keys contain message ids, so archived messages are named by their prefix."
 

@@ -4,6 +4,7 @@ import pytest
 from aws_cdk import Duration
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_s3 as s3
+from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Template
 
 from claim_check.settings import DeadLetterSettings
@@ -16,6 +17,7 @@ from claim_check_cdk import (
     FifoOptions,
     InvalidSettingsError,
     MessageQueue,
+    RetentionTerms,
     S3Ingest,
 )
 from tests.support.templates import (
@@ -99,6 +101,20 @@ def test_a_queue_without_a_dlq_of_this_app_is_rejected():
         without_function(stack, dead_letter_retention=MONTH, dead_letter_queue=imported_queue(stack))
     with pytest.raises(InvalidSettingsError, match="dead_letter_retention = 30 d: needs a DLQ"):
         without_function(new_stack(), dead_letter_retention=MONTH, fifo=FifoOptions(on_poison="block"))
+
+
+def test_an_archive_that_would_outlast_its_payloads_is_rejected():
+    with pytest.raises(InvalidSettingsError, match="redrive_rounds = 0: must be at least 1"):
+        without_function(new_stack(), dead_letter_retention=MONTH, retention_terms=RetentionTerms(redrive_rounds=0))
+
+
+def test_pipelines_that_share_a_dlq_share_one_archive():
+    stack = new_stack()
+    dlq = sqs.Queue(stack, "Shared", retention_period=Duration.days(14))
+    without_function(stack, "First", dead_letter_queue=dlq, dead_letter_retention=MONTH)
+    assert without_function(stack, "Second", dead_letter_queue=dlq).bucket.retention_plan().days == 70
+    with pytest.raises(InvalidSettingsError, match="pass dead_letter_retention to only one"):
+        without_function(stack, "Third", dead_letter_queue=dlq, dead_letter_retention=MONTH)
 
 
 @pytest.mark.parametrize("order", [1, -1])
