@@ -46,7 +46,7 @@ class ForeignMessages:
             trusting the producer to name the right tenant for each key.
         content_type: The content type for messages that don't specify one. Defaults to ``text/plain; charset=utf-8``.
         id_field: The top-level field that holds each event's ID, for a producer that sends plain JSON objects. The
-            whole body is then the payload.
+            whole body is then the payload. If nothing names its tenant or type, they're ``default`` and ``Message``.
         decode: Your decoder for any other message format, as ``package.module:function`` in the handler's package. It
             takes a `claim_check.foreign.RawMessage` and returns a `claim_check.foreign.Decoded` or None.
         detect_formats: Whether to recognize hand-written claims, CloudEvents, and EventBridge events. On by default,

@@ -118,10 +118,17 @@ def _check_version(envelope: Envelope, settings: ConsumerSettings) -> None:
         return
     versions = settings.event_types.get(envelope.event_type)
     if versions is None:
-        raise UnsupportedVersion(f"eventType: not accepted by consumer {settings.consumer}")
+        raise UnsupportedVersion(_not_accepted("eventType", settings))
     if envelope.event_version not in versions:
         known = ", ".join(map(str, sorted(versions)))
         raise UnsupportedVersion(f"eventVersion: {envelope.event_version} is unknown; this consumer reads {known}")
+
+
+def _not_accepted(field: str, settings: ConsumerSettings) -> str:
+    problem = f"{field}: not accepted by consumer {settings.consumer}"
+    if settings.foreign and settings.foreign.id_field:
+        problem += ". Fix: if the message has none, set its default in ForeignMessages, and redrive it"
+    return problem
 
 
 def _check_age(envelope: Envelope, delivery: Delivery, ttl_seconds: int, runtime: Runtime) -> None:
@@ -135,7 +142,7 @@ def _check_age(envelope: Envelope, delivery: Delivery, ttl_seconds: int, runtime
 
 def _check_reference(envelope: Envelope, settings: ConsumerSettings) -> None:
     if settings.tenants and envelope.tenant_id not in settings.tenants:
-        raise UntrustedReference(f"tenantId: not accepted by consumer {settings.consumer}")
+        raise UntrustedReference(_not_accepted("tenantId", settings))
     claim = envelope.payload
     if isinstance(claim, Inline):
         return

@@ -102,6 +102,7 @@ def _common_format(received: Received, foreign: ForeignMessages) -> Envelope | N
         fields = _claim(received.document, foreign)
     if fields is None and foreign.id_field and not (is_envelope(received.document) or is_pointer(received.document)):
         fields = read_plain_json(received.document, received.body, foreign.id_field)
+        foreign = replace(foreign, tenant_id=foreign.default_tenant, event_type=foreign.event_type or "Message")
     return None if fields is None else envelope_of(fields, received, foreign)
 
 

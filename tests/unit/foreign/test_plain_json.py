@@ -29,6 +29,24 @@ def test_duplicates_are_skipped_and_other_content_is_a_conflict():
     assert (result.attempts, result.dead_letters) == (2, {"body-3": "Conflict"})
 
 
+def test_the_id_field_is_the_only_argument_that_a_plain_body_needs():
+    order = {"orderId": "o-1", "total": 5}
+    named = order | {"tenantId": "acme", "eventType": "Paid"}
+    seen = []
+    result = run_batch(
+        lambda message: seen.append((message.tenant_id, message.event_type, message.json())),
+        [order, order, named],
+        foreign=ForeignMessages(id_field="orderId"),
+    )
+    assert (seen, result.dead_letters) == ([("default", "Message", order), ("acme", "Paid", named)], {})
+
+
+def test_other_formats_beside_plain_json_still_need_a_tenant():
+    event = {"specversion": "1.0", "id": "1", "source": "shop", "type": "Paid", "data": {}}
+    result = run(store, event, foreign=ForeignMessages(id_field="orderId", detect_formats=True))
+    assert result.dead_letters == {"body-1": "InvalidEnvelope"}
+
+
 def test_a_body_from_sns_is_the_same_event():
     body = '{"orderId": "o-1"}'
     notification = {"Type": "Notification", "TopicArn": "arn", "MessageId": "m", "Message": body}

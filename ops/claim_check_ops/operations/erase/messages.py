@@ -149,7 +149,7 @@ def _may_have_tenant(message: DeadLetteredMessage, selection: Selection, foreign
         return True
     if foreign is None:
         return False
-    return not selection.ids and message.known_tenant is None and foreign.tenant_id in selection.tenants
+    return not selection.ids and message.known_tenant is None and foreign.default_tenant in selection.tenants
 
 
 def _is_named(message: DeadLetteredMessage, selection: Selection) -> bool:

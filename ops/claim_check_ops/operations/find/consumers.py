@@ -199,7 +199,7 @@ class ConsumerSearch:
             self._warn("failed", count, text)
 
     def _warn_of_default_tenant(self) -> None:
-        default = self.settings.foreign and self.settings.foreign.tenant_id
+        default = self.settings.foreign and self.settings.foreign.default_tenant
         if default and self.reading.selection.tenants and default not in self.reading.selection.tenants:
             text = f"Messages from other producers that have no tenant are assigned to the tenant {default}."
             command = self.describe.command("find --tenant", default)
