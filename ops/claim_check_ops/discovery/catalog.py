@@ -120,7 +120,7 @@ class Catalog:
             if components or unreadable(self.inventory.functions):
                 return components
             fix = f"{CHECK_ACCOUNT}, or deploy your pipeline's stack, because its queue and data alone aren't listed"
-            raise NoDeployment(f"Nothing is deployed in {self.inventory.location}. Fix: {fix}")
+            raise NoDeployment(f"No pipeline is deployed in {self.inventory.location}. Fix: {fix}")
         try:
             return [*self.matching(Consumer, target)]
         except NoDeployment:

@@ -123,7 +123,7 @@ def test_lookup_finds_all_consumers_and_ignores_other_functions(deploy: Deploy) 
     with pytest.raises(DeploymentNotFound, match=r"consumer invoices in .* Fix: .*: audit \(two\), documents \(one\)"):
         found(name="invoices")
     deploy(producer=A)
-    with pytest.raises(DeploymentNotFound, match="Nothing is deployed"):
+    with pytest.raises(DeploymentNotFound, match="No pipeline is deployed"):
         found()
 
 
