@@ -1,12 +1,13 @@
 """Functions that each start an incident in a `Scene`."""
 
 import json
-from functools import partial
+from functools import cache, partial
 
 import boto3
 from botocore.exceptions import ClientError
 
 from claim_check import Condition, Table, errors, handlers
+from claim_check.aws import webhooks
 from claim_check.messages.envelope_codec import decode
 from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
 from claim_check.webhooks import https
@@ -92,6 +93,7 @@ def queue_fills_with_hidden_messages(scene):
 
 
 def endpoint_is_down(scene):
+    scene.monkeypatch.setattr(webhooks, "_webhooks", cache(webhooks._webhooks.__wrapped__))  # as in a new process
     scene.monkeypatch.setattr(https._Request, "send", lambda *_: https._no_answer(ConnectionRefusedError()))
     (secret,) = scene.account.stack.of_type("AWS::SecretsManager::Secret")
     arn = boto3.client("secretsmanager").create_secret(Name=secret, SecretString="s" * 64)["ARN"]
