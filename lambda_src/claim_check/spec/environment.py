@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import types
 from collections.abc import Collection, Mapping
-from dataclasses import MISSING, dataclass, fields, is_dataclass
+from dataclasses import MISSING, asdict, dataclass, fields, is_dataclass
 from functools import cache
 from typing import Annotated, Any, ClassVar, Final, Literal, Self, Union, get_args, get_origin, get_type_hints
 
@@ -128,7 +128,7 @@ def _written(value: object) -> str:
         and all(isinstance(word, str) for word in value)
     ):
         return ",".join(value)
-    return json.dumps(value, separators=(",", ":"))
+    return json.dumps(value, separators=(",", ":"), default=asdict)
 
 
 def _parsed(kind: Any, text: str, name: str) -> Any:
