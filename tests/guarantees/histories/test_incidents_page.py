@@ -10,7 +10,8 @@ from tests.support.effort import EVERYTHING
 from tests.support.pages import DOCS
 from tests.support.paging import apps, causes
 from tests.support.paging.scene import TRAFFIC, Scene
-from tests.support.simulation.modes import MODES, in_both_modes
+from tests.support.serial_executor import HereAndNow
+from tests.support.simulation.modes import MODES, THREADS, in_both_modes
 
 HOUR = 60
 DAY = 24 * HOUR
@@ -257,6 +258,8 @@ def test_incident_with_only_one_message_triggers_each_expected_alarm_within_its_
 
 @pytest.mark.parametrize("mode, app, cause, deadlines", in_both_modes(BUSY_INCIDENTS), ids=name_of)
 def test_incident_with_steady_traffic_triggers_each_expected_alarm(account, monkeypatch, app, cause, deadlines):
+    if account.mode == THREADS:  # each throttled thread advances the one clock, so their order would change the minutes
+        monkeypatch.setattr("claim_check.consume.batch.ThreadPoolExecutor", HereAndNow)
     changes = run(Scene(account, monkeypatch, app), cause, "one a minute", max(deadlines.values()), only=deadlines)
     assert [(one.alarm, one.minute) for one in changes] == list(deadlines.items())
 
