@@ -54,10 +54,8 @@ def test_an_unsupported_cdk_argument_raises_a_type_error_with_the_alternative(co
     [
         ("fifo", True, "FifoOptions(on_poison='dead-letter')", FifoOptions(on_poison="dead-letter")),
         ("fifo", False, "leave it out", None),
-        ("event_types", ["A"], "{'A': [1]}", {"A": [1]}),
-        ("event_types", {"A"}, "{'A': [1]}", {"A": [1]}),
-        ("event_types", "Placed", "{'Placed': [1]}", {"Placed": [1]}),
-        ("event_types", [], "{'OrderPlaced': [1]}", {"OrderPlaced": [1]}),
+        ("event_types", "Placed", '["OrderPlaced"]', ["OrderPlaced"]),
+        ("event_types", [], "pass a list of names", ["OrderPlaced"]),
     ],
 )
 def test_a_likely_guess_raises_an_error_that_names_a_value_that_works(argument, guess, fix, corrected):

@@ -110,6 +110,7 @@ LOCATION = same(tenant_id="acme", prefix="in/", suffix=".csv", event_type="Dropp
 FOREIGN = {
     **same(tenant_id="acme", event_type="Paid", event_version=2, any_tenant=True, content_type="text/csv"),
     **same(decode=HANDLER, detect_formats=False, allow_unverified=True, plain_bodies=False),
+    **same(id_field="orderId"),
     "prefix": ("from/", {"buckets": ("theirs/from/",)}),
 }
 
