@@ -65,6 +65,7 @@ def add_messaging(stack, payloads, logs):
     pipeline.subscribe(topic)
     outbox = claims.Outbox(stack, "Outbox", destinations={"pipeline": pipeline})
     function = claims.ClaimCheckFunction(stack, "Function", handler="invoices.handler.handle", **CODE)
+    claims.LibraryLayer(stack, "Library", function=function.function)
     function.acknowledge_no_dead_letter_queue("Sync.")  # shorter than cdk-nag 2 allows
     outbox.grant_stage(function)
     claims.ProducerFunction(stack, "Producer", pipeline=pipeline)

@@ -107,7 +107,9 @@ class ArchiveOptions:
 class DlqMonitor(Construct):
     """Reports on dead-lettered messages and stuck events, and can archive messages before SQS deletes them.
 
-    A pipeline or an ingest creates one for you if its ``dead_letter_retention`` is over 14 days. Otherwise::
+    A pipeline or an ingest creates one for you if its ``dead_letter_retention`` is over 14 days.
+
+    ::
 
         name = pipeline.consumer_name
         monitor = DlqMonitor(

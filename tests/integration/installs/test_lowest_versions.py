@@ -24,6 +24,7 @@ ACCOUNT = {"CDK_DEFAULT_ACCOUNT": "000000000000", "CDK_DEFAULT_REGION": "us-east
 VERSION_DEPENDENT = {
     "AWS::ECS::Service",
     "AWS::Lambda::Function",
+    "AWS::Lambda::LayerVersion",
     "AWS::Lambda::Version",
     "Custom::S3BucketNotifications",
     "Custom::Trigger",
