@@ -19,7 +19,7 @@ from claim_check.handler.commit import (
     Outraced,
     TransactionConflict,
 )
-from claim_check.inbox.rows import PAUSED, RERUN, storable_text
+from claim_check.inbox.rows import STATUS_CODES, storable_text
 from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.spec.object_keys import is_name
 from claim_check.telemetry.frames import frames_of, last_line, own_line, type_name
@@ -57,7 +57,7 @@ _LIBRARY_ERRORS: Final = (
 """Errors whose messages are safe to log and store. A handler's own errors may contain confidential data."""
 
 
-_RESERVED_CODES: Final = (METRIC_DIMENSION, *vars(Metric).values(), PAUSED, RERUN, ErrorCode.HANDLER_CRASHED)
+_RESERVED_CODES: Final = (METRIC_DIMENSION, *vars(Metric).values(), *STATUS_CODES, ErrorCode.HANDLER_CRASHED)
 """Codes that a handler's error can't use, because they'd clash with a metric name or a status in the inbox row."""
 
 _REASON_BYTES: Final = 1024

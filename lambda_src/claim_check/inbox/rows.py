@@ -37,6 +37,9 @@ ERASED: Final = "Erased"
 DELETED: Final = "Deleted"
 WITHDRAWN: Final = "Withdrawn"
 
+STATUS_CODES: Final = (PAUSED, RERUN, DELETED)
+"""The codes that would give a failed or dead-lettered row another status, so a handler's error can't have them."""
+
 REOPENED: Final = "reopened by an operator; its message was not received yet"
 REOPENED_AFTER_SKIP: Final = f"skipped, and then {REOPENED}"
 """The ``last_message`` of a reopened row, so that repeating the command still shows that the event was skipped."""
@@ -285,7 +288,7 @@ class InboxRow:
     @property
     def was_skipped(self) -> bool:
         """Whether an operator skipped the event, even if it has since been reopened. See `can_be_rerun`."""
-        return self.last_code == SKIPPED or (self.last_code == RERUN and self.last_message == REOPENED_AFTER_SKIP)
+        return self.status is Status.SKIPPED or (self.last_code == RERUN and self.last_message == REOPENED_AFTER_SKIP)
 
     @property
     def version_error(self) -> UnsupportedVersion | None:

@@ -11,6 +11,7 @@ import requests
 
 from claim_check import ConsumeError, InvalidPayload, PermanentError, RetryLater, Table
 from claim_check.consume.reasons import reason_of
+from claim_check.inbox.rows import Status
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.telemetry.message_log import Reason
 from claim_check.testing import run, run_ingest
@@ -91,11 +92,20 @@ def test_an_invalid_payload_subclass_with_a_custom_code_keeps_its_message():
     assert reason_of(InvalidReport("line 3: no price")) == Reason("InvalidReport", "line 3: no price")
 
 
-@pytest.mark.parametrize("code", ["Paused", "Rerun", "HandlerCrashed", "Processed"])
+@pytest.mark.parametrize("code", ["Paused", "Rerun", "Deleted", "HandlerCrashed", "Processed"])
 def test_a_reserved_error_code_from_a_handler_is_recorded_as_handler_failed(world, code):
     sent = world.send()
     world.deliver(world.consumer(raising(type("Own", (ConsumeError,), {"code": code})())))
     assert world.row(sent).last_code == "HandlerFailed"
+
+
+@pytest.mark.parametrize("code", ["Skipped", "Erased", "Withdrawn"])
+def test_an_event_that_succeeds_after_an_error_with_an_operators_code_is_processed(world, code):
+    sent = world.send()
+    world.deliver(world.consumer(raising(type("Own", (ConsumeError,), {"code": code})())))
+    assert world.row(sent).last_code == code
+    world.settle(lambda: world.consumer(lambda *_: None))
+    assert world.row(sent).status is Status.PROCESSED
 
 
 def test_a_handler_may_use_erased_as_a_custom_error_code():

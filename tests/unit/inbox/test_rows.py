@@ -19,7 +19,7 @@ is_stuck = partial(rows.InboxRow.is_stuck, now=NOW, after_seconds=100)
 QUESTIONS = [
     (attrgetter("can_be_rerun"), row_of("COMPLETED"), [{"state": "FAILED"}]),
     (attrgetter("can_be_rerun"), row_of("FAILED", last_code=rows.RERUN), [{"state": "IN_PROGRESS"}, NO_CODE]),
-    (attrgetter("was_skipped"), row_of("COMPLETED", last_code=rows.SKIPPED), [NO_CODE]),
+    (attrgetter("was_skipped"), row_of("COMPLETED", last_code=rows.SKIPPED), [NO_CODE, {"state": "DEAD_LETTERED"}]),
     (
         attrgetter("was_skipped"),
         row_of("FAILED", last_code=rows.RERUN, last_message=rows.REOPENED_AFTER_SKIP),
