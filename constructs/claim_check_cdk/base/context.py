@@ -24,20 +24,25 @@ _ALWAYS_ON: Final = {
 }
 """Retired feature flags, each with the fix for an app that turns it off."""
 
+_checked_scopes: Final = WeakSet[IConstruct]()
 _checked_stacks: Final = WeakSet[Stack]()
 
 
 def refuse_retired_context(scope: IConstruct) -> None:
     """Raise `InvalidSettingsError` if the context asks for behavior that the constructs don't have."""
+    if scope in _checked_scopes:  # Each key is a round trip to Node.js, and a scope with children can't change them.
+        return
+    node = scope.node
     mistakes = Mistakes("The context")
-    if release := scope.node.try_get_context(_COMPATIBILITY):
+    if release := node.try_get_context(_COMPATIBILITY):
         limit = "isn't supported, and removing only this key can delete stored data"
         fix = 'take all the steps under "Start from 0.1" in docs/deploy/upgrade.md, in one deployment'
         mistakes.add(_COMPATIBILITY, repr(release), limit, fix)
     for key, fix in _ALWAYS_ON.items():
-        value = scope.node.try_get_context(key)
+        value = node.try_get_context(key)
         mistakes.require(value is None or str(value).lower() == "true", key, repr(value), "can only be true", fix)
     mistakes.raise_all()
+    _checked_scopes.add(scope)
 
 
 def report_ignored_context(construct: IConstruct) -> None:
