@@ -32,6 +32,13 @@ def tables(database):
     database.execute(f"CREATE FUNCTION write() RETURNS void LANGUAGE sql AS $$ {INSERT} $$".encode())
 
 
+@pytest.fixture(scope="module", autouse=True)
+def small_collections():
+    """Each delivery collects garbage, so leave out what earlier tests in this process have made."""
+    gc.collect()
+    gc.freeze()
+
+
 @pytest.fixture
 def deliver(database):
     """Delivers a new message to a function that takes the transaction. Returns its inbox row and all upload IDs."""

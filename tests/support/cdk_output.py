@@ -16,6 +16,7 @@ class CdkOutput:
 
     def __init__(self):
         os.environ["JSII_NODE"] = str(Path(__file__).with_name("jsii_node.sh"))
+        os.environ["CDK_DISABLE_STACK_TRACE"] = "true"  # of an app in Python, it names only the CDK's own runtime
         self._file = Path(os.environ["TMPDIR"], f"cdk-output-{os.getpid()}").open("w+", errors="replace")  # noqa: SIM115 - closed when pytest ends
 
     @pytest.hookimpl(wrapper=True)
