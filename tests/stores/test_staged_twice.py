@@ -232,6 +232,7 @@ def test_a_resumable_load_and_its_final_event_create_no_duplicate_outbox_events_
     assert store.staged() == ["a", "b", "done"]
 
 
+@pytest.mark.medium(keep_every=5)
 @pytest.mark.parametrize("is_interrupted", [False, True])
 @pytest.mark.parametrize("other", ["earlier item", "later item", "earlier load", "later load", "afterward", "no ID"])
 def test_message_is_dead_lettered_if_a_load_stages_a_duplicate_event_and_writes_anything_else(

@@ -18,6 +18,8 @@ from claim_check_cdk import (
 )
 from tests.support.templates import new_stack, pipeline, rules_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     "construct, argument, fix",
@@ -48,7 +50,6 @@ def test_an_unsupported_cdk_argument_raises_a_type_error_with_the_alternative(co
     assert f"Fix: {fix}" in str(caught.value)
 
 
-@pytest.mark.medium(keep_every=3)
 @pytest.mark.parametrize(
     "argument, guess, fix, corrected",
     [

@@ -22,6 +22,8 @@ from claim_check_cdk import (
 )
 from tests.support.templates import PROJECT, Properties, acknowledged, findings, make_stack, resources, statements
 
+pytestmark = pytest.mark.slow
+
 HANDLERS = PROJECT / "docs" / "examples" / "first_pipeline" / "invoices"
 NAMES: dict[str, Any] = {"tenant_id": "t-1", "event_type": "OrderPlaced"}
 

@@ -76,6 +76,7 @@ def rule_for_dropped_files(stack):
     )
 
 
+@pytest.mark.medium(keep_every=4)
 @pytest.mark.parametrize(
     "build",
     [

@@ -8,6 +8,8 @@ from aws_cdk.assertions import Template
 from claim_check_cdk import ClaimCheckPipeline, MessageQueue
 from tests.support.templates import HANDLER, PACKAGE, new_stack, notes_of, without_function
 
+pytestmark = pytest.mark.slow
+
 
 def pipeline_in(stack, construct_id="Pipeline", **arguments):
     return without_function(stack, construct_id, handler=HANDLER, handler_package=PACKAGE, **arguments)

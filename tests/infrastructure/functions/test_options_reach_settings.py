@@ -18,6 +18,8 @@ from claim_check_cdk.extensions.webhook_delivery import WebhookProps
 from tests.support.simulation.stack import Stack
 from tests.support.templates import HANDLER, PACKAGE, make_function, new_stack, without_function
 
+pytestmark = pytest.mark.slow
+
 RESOURCES = """
     access_logs_bucket alarm_topic authorizer bucket consumers dead_letter_queue destinations encryption_key inbox
     ledger outboxes pipeline queue store table topic

@@ -18,6 +18,8 @@ from tests.support.templates import (
     without_function,
 )
 
+pytestmark = pytest.mark.slow
+
 VISIBILITY = Duration.minutes(18)
 
 

@@ -20,6 +20,8 @@ from tests.support.scripted_aws import scripted_aws
 from tests.support.status_world import VARIABLES
 from tests.unit.ops.shell.test_aws_session import empty_account, every_command
 
+pytestmark = pytest.mark.medium
+
 CONFIG = """
 [profile work]
 aws_access_key_id = work
@@ -65,7 +67,6 @@ def debug_lines(done):
     return [line for line in done.stderr.splitlines() if line.startswith("debug: ")]
 
 
-@pytest.mark.medium(keep_every=7)
 @every_command
 def test_every_command_follows_the_options(aws, command):
     done = run(f"{command} --profile work --region us-west-2 --debug", AWS_SESSION_TOKEN="exported")
@@ -154,7 +155,6 @@ def test_a_program_that_calls_the_cli_gets_its_account_back(aws, monkeypatch, ca
     assert capsys.readouterr().err == ""
 
 
-@pytest.mark.medium
 def test_a_handlers_child_process_follows_the_options_even_at_exit(aws):
     child = [sys.executable, "-c", ASK]
     Path("handler.py").write_text(f"import atexit, subprocess; atexit.register(subprocess.run, {child})")
@@ -220,7 +220,6 @@ def test_a_preview_takes_its_account_from_the_queues_url(aws, options, lines):
     assert "sts" not in {request.service for request in aws.requests}
 
 
-@pytest.mark.medium
 def test_debug_shows_the_requests_that_usually_bypass_botocore(aws):
     Path("inline.json").write_text("{}")
     aws.respond = lambda _: (400, {}, b'{"__type": "AccessDenied"}')
