@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import get_args, get_type_hints
+import inspect
+from typing import get_args
 
 import pytest
 from hypothesis import example, given
@@ -96,7 +97,8 @@ def test_formatted_size_can_be_parsed_back(size: int) -> None:
 def numbers_without_a_parser(command):
     for subcommand in getattr(command, "commands", {}).values():
         yield from numbers_without_a_parser(subcommand)
-    hints = get_type_hints(command.callback, include_extras=True) if command.callback else {}
+    parameters = inspect.signature(command.callback, eval_str=True).parameters if command.callback else {}
+    hints = {name: parameter.annotation for name, parameter in parameters.items()}
     for option in command.params:
         match get_args(hints.get(option.name)):
             case (kind, info) if {kind, *get_args(kind)} & {int, float} and info.parser is None:
