@@ -9,7 +9,7 @@ from typing import Final
 
 from claim_check import errors
 from claim_check.consume.policy import ScheduledFailure, ScheduledPause, ScheduleOver
-from claim_check.errors import ConsumeError, ErrorCode, PermanentError, RetryLater, is_wait
+from claim_check.errors import WAITING, ConsumeError, ErrorCode, PermanentError, RetryLater, is_wait
 from claim_check.handler.commit import (
     CommitUnavailable,
     Deadlock,
@@ -91,6 +91,8 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
 
 
 def _code_of(error: Exception) -> str:
+    if is_wait(error):
+        return WAITING
     if isinstance(error, ConsumeError):
         code: object = error.code  # a handler's subclass can set this to anything
         if isinstance(code, str) and is_name(code) and code not in _RESERVED_CODES:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import InvalidEnvelope
 from claim_check.inbox.kept_messages import encode_copy
-from claim_check.inbox.rows import SKIPPED, WITHDRAWN, InboxRow, storable_text
+from claim_check.inbox.rows import WITHDRAWN, InboxRow, Status, storable_text
 from claim_check.inbox.store import Guard, InboxTable
 from claim_check.spec import tables
 from claim_check.spec.object_keys import id_hash, is_name
@@ -52,7 +52,7 @@ class Rejections:
         if not present.is_settled:
             self.table.replace(row, guard=guard)
             return False
-        if present.last_code == SKIPPED and present.message is None and row.message is not None:
+        if present.status is Status.SKIPPED and present.message is None and row.message is not None:
             self.table.replace(replace(present, message=row.message), guard=guard)
         return True
 

@@ -37,7 +37,7 @@ ERASED: Final = "Erased"
 DELETED: Final = "Deleted"
 WITHDRAWN: Final = "Withdrawn"
 
-STATUS_CODES: Final = (PAUSED, RERUN, DELETED)
+STATUS_CODES: Final = (WAITING, PAUSED, RERUN, DELETED)
 """The codes that would give a failed or dead-lettered row another status, so a handler's error can't have them."""
 
 REOPENED: Final = "reopened by an operator; its message was not received yet"
@@ -444,7 +444,7 @@ class InboxRow:
             return "its payload was not verified"
         if self.payload_key is None and (self.payload_bytes or 0) > KEPT_MESSAGE_BYTES:
             return too_long
-        if self.last_code == SKIPPED:
+        if self.status is Status.SKIPPED:
             return "it was skipped, and no consumer has kept its message since"
         return f"its consumer had keep_messages=False or version 0.1, or {too_long}"
 

@@ -230,7 +230,7 @@ class Inbox:
                 if self._expiry(delivery.sent_at) > row.ttl and not wanted.is_of_file:
                     self._renew(row, ttl=wanted.ttl)
             return NotTaken(Verdict.DUPLICATE, reply.row)
-        lacks_message = self._keep_messages and reply.row.last_code == SKIPPED and reply.row.message is None
+        lacks_message = self._keep_messages and reply.row.status is Status.SKIPPED and reply.row.message is None
         if verdict is Verdict.DUPLICATE and (lacks_message or self._expiry(delivery.sent_at) > reply.row.ttl):
             self._renew(self._with_duplicate(reply.row, envelope, delivery), ttl=wanted.ttl)
         return NotTaken(verdict, reply.row)

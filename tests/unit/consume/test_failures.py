@@ -92,7 +92,7 @@ def test_an_invalid_payload_subclass_with_a_custom_code_keeps_its_message():
     assert reason_of(InvalidReport("line 3: no price")) == Reason("InvalidReport", "line 3: no price")
 
 
-@pytest.mark.parametrize("code", ["Paused", "Rerun", "Deleted", "HandlerCrashed", "Processed"])
+@pytest.mark.parametrize("code", ["Waiting", "Paused", "Rerun", "Deleted", "HandlerCrashed", "Processed"])
 def test_a_reserved_error_code_from_a_handler_is_recorded_as_handler_failed(world, code):
     sent = world.send()
     world.deliver(world.consumer(raising(type("Own", (ConsumeError,), {"code": code})())))

@@ -217,7 +217,7 @@ def test_a_handlers_own_error_with_the_same_code_is_still_a_failure(capsys):
         code = "Waiting"
         waiting = True
 
-    assert run(raising(NotReady("", seconds=1)), max_attempts=1).dead_lettered == "Waiting"
+    assert run(raising(NotReady("", seconds=1)), max_attempts=1).dead_lettered == "HandlerFailed"
     assert "An attempt failed" in capsys.readouterr().err
 
 
