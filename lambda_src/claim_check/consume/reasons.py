@@ -60,6 +60,9 @@ _LIBRARY_ERRORS: Final = (
 _RESERVED_CODES: Final = (METRIC_DIMENSION, *vars(Metric).values(), *STATUS_CODES, ErrorCode.HANDLER_CRASHED)
 """Codes that a handler's error can't use, because they'd clash with a metric name or a status in the inbox row."""
 
+_REFUNDED_CODES: Final = (WAITING, ErrorCode.UNAVAILABLE, ErrorCode.ENDPOINT_PAUSED, errors.WorkerStopped.code)
+"""Codes that tell alarms and the CLI that a message isn't at fault. An error that uses an attempt can't have them."""
+
 _REASON_BYTES: Final = 1024
 """The maximum length of the error message stored in an inbox row."""
 
@@ -91,11 +94,10 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
 
 
 def _code_of(error: Exception) -> str:
-    if is_wait(error):
-        return WAITING
     if isinstance(error, ConsumeError):
         code: object = error.code  # a handler's subclass can set this to anything
-        if isinstance(code, str) and is_name(code) and code not in _RESERVED_CODES:
+        reserved = _RESERVED_CODES if error.refunded else (*_RESERVED_CODES, *_REFUNDED_CODES)
+        if isinstance(code, str) and is_name(code) and code not in reserved:
             return code
     return ErrorCode.HANDLER_FAILED
 

@@ -37,8 +37,8 @@ ERASED: Final = "Erased"
 DELETED: Final = "Deleted"
 WITHDRAWN: Final = "Withdrawn"
 
-STATUS_CODES: Final = (WAITING, PAUSED, RERUN, DELETED)
-"""The codes that would give a failed or dead-lettered row another status, so a handler's error can't have them."""
+STATUS_CODES: Final = (PAUSED, RERUN, DELETED)
+"""The codes that give a failed or dead-lettered row a status that no error causes, so a handler can't use them."""
 
 REOPENED: Final = "reopened by an operator; its message was not received yet"
 REOPENED_AFTER_SKIP: Final = f"skipped, and then {REOPENED}"

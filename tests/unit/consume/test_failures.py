@@ -92,7 +92,15 @@ def test_an_invalid_payload_subclass_with_a_custom_code_keeps_its_message():
     assert reason_of(InvalidReport("line 3: no price")) == Reason("InvalidReport", "line 3: no price")
 
 
-@pytest.mark.parametrize("code", ["Waiting", "Paused", "Rerun", "Deleted", "HandlerCrashed", "Processed"])
+@pytest.mark.parametrize("code", ["Waiting", "Unavailable", "WorkerStopped", "EndpointPaused"])
+def test_an_error_that_uses_an_attempt_cannot_have_the_code_of_one_that_does_not(world, code):
+    sent = world.send()
+    world.deliver(world.consumer(raising(type("Own", (ConsumeError,), {"code": code})())))
+    assert (world.row(sent).last_code, world.row(sent).attempts) == ("HandlerFailed", 1)
+    assert world.telemetry.counts["HandlerFailed"] == len(world.telemetry.events("error")) == 1
+
+
+@pytest.mark.parametrize("code", ["Paused", "Rerun", "Deleted", "HandlerCrashed", "Processed"])
 def test_a_reserved_error_code_from_a_handler_is_recorded_as_handler_failed(world, code):
     sent = world.send()
     world.deliver(world.consumer(raising(type("Own", (ConsumeError,), {"code": code})())))

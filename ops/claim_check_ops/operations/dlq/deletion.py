@@ -231,7 +231,8 @@ class Deletion:
         row = message.row
         if row is None or not row.is_completed or message.envelope is None or message.reason != ErrorCode.CONFLICT:
             return
-        if message.origin == "own" and isinstance(message.envelope.payload, ComparedClaim):
+        has_run = message.dead_lettered is not None and message.dead_lettered.attempts > 0  # the code is the handler's
+        if not has_run and message.origin == "own" and isinstance(message.envelope.payload, ComparedClaim):
             self._dlq.inbox_changes.record_replaced(replace(row, fingerprint=message.envelope.fingerprint))
 
 

@@ -1,10 +1,11 @@
 """What ``dlq list``, ``show``, ``redrive`` and ``delete`` do about a file whose key has been written again."""
 
 from itertools import islice
+from unittest.mock import Mock
 
 import pytest
 
-from claim_check import AccessDenied, RetryLater, Unavailable
+from claim_check import AccessDenied, PermanentError, RetryLater, Unavailable
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.operations.dlq.role import ConsumerRole
 from tests.support.dlq_command import Command
@@ -227,6 +228,17 @@ def test_catch_up_stops_reporting_a_changed_file_after_its_dlq_message_is_delete
     world.upload(csv_file(13))
     assert (world.reasons(), world.catch_up()) == (["Conflict"], ["changed"])
     world.assert_loaded()
+
+
+def test_deleting_a_dead_letter_with_the_handlers_own_code_conflict_does_not_hide_a_later_upload(world, run):
+    load = world.handler
+    world.handler = Mock(side_effect=type("Own", (PermanentError,), {"code": "Conflict"}))
+    world.upload(csv_file(12))
+    world.handler = load
+    world.upload(CORRECTED)
+    run("delete", "--id", *world.dead_ids(), "--go")
+    world.upload(csv_file(12))
+    assert (world.reasons(), world.catch_up()) == (["Conflict"], ["changed"])
 
 
 @pytest.mark.parametrize("once_per", ["name", "content"])
