@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass, make_dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from typing import Annotated
+from typing import Annotated, Any
 
 import pydantic
 import pytest
@@ -239,6 +239,22 @@ def test_an_integer_shortened_by_a_narrow_spreadsheet_column_is_rejected(file_fo
     rows, rejects = read_with_rejects(content, model_of(int), format=file_format)
     assert [row.value for row in rows] == [911_000_001, 911_000_000, 100_000]
     assert [reject.line for reject in rejects if "missing digits" in reject.reason] == [2, 3]
+
+
+@pytest.mark.parametrize("others", [0, 500], ids=["row by row", "in runs"])
+@pytest.mark.parametrize("model", [model_of(str), pydantic_model_of(str | None)], ids=["dataclass", "pydantic"])
+def test_a_barcode_that_a_spreadsheet_shortened_is_rejected_as_a_string_too(model, others):
+    whole = ["0400638133393"] * others + ["4.006381333931E+12", "1E+05", "4e12", "TYPE+12", "about 4.1E+12"]
+    rows, rejects = read_with_rejects(column(*whole, "4.00638E+12", "4,00638E+12", "9.11E+08"), model)
+    assert [row.value for row in rows] == whole
+    reason = "column 'value' looks like a long number that a spreadsheet has shortened"
+    assert rejects == [(len(whole) + line, reason) for line in (2, 3, 4)]
+
+
+def test_text_with_an_exponent_is_kept_in_a_field_of_any_type_and_in_json():
+    assert "declare the field as Any" in error_of(column("1.5E+12"), model_of(str), max_rejects=0)
+    assert read(column("1.5E+12"), model_of(Any))[0].value == "1.5E+12"
+    assert read('{"id": "a", "value": "1.5E+12"}', model_of(str))[0].value == "1.5E+12"
 
 
 def test_pydantic_reads_a_timestamp_only_from_a_json_number():

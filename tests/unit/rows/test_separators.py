@@ -1,4 +1,4 @@
-"""In a file without a header, a guessed separator never contradicts the stated columns or decimal mark."""
+"""A guessed separator never contradicts the stated columns or decimal mark, and a wrong stated one is named."""
 
 import re
 from dataclasses import dataclass, replace
@@ -119,3 +119,12 @@ def test_the_error_for_one_named_column_names_a_separator_that_keeps_every_row(n
 
 def test_a_row_that_is_only_an_empty_quoted_cell_is_skipped():
     assert read('note\na\n""\nb\n') == [{"note": "a"}, {"note": "b"}]
+
+
+@pytest.mark.parametrize("title", ["", "Readings\n\n"])
+@pytest.mark.parametrize("separator", [",", "\t", "|"])
+def test_a_file_saved_with_another_separator_than_the_stated_one_is_refused_for_that(title, separator):
+    content = title + "meter;kwh\nm-1;12.5\nm-2;7.25\n".replace(";", separator)
+    error = error_of(content, Reading, format=FileFormat(separator=";"))
+    assert f"is separated by {separator!r}, but the format has separator=';'" in error
+    assert read(content, Reading) == READINGS

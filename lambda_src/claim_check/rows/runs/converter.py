@@ -22,6 +22,7 @@ from claim_check.rows.notations import (
     ISO_DATE_FORMAT,
     LONGEST_VALUE,
     NUMBERS,
+    SPREADSHEET_EXPONENT,
     THOUSANDS_MARKS,
     possible_numbers,
     read_time,
@@ -112,7 +113,8 @@ class PlainColumns:
 
     def _from_texts(self, field: Field, cells: Sequence[str]) -> Column | None:
         if field.type is STRING:
-            return Column(cells)
+            may_be_shortened = self._readers.collects_clues and SPREADSHEET_EXPONENT in "".join(cells)
+            return None if may_be_shortened else Column(cells)
         if field.type is INTEGER:
             return self._parsed(field, cells, _INTEGERS, int)
         if field.type is DECIMAL or field.type is FLOAT:
