@@ -128,3 +128,14 @@ def test_a_file_saved_with_another_separator_than_the_stated_one_is_refused_for_
     error = error_of(content, Reading, format=FileFormat(separator=";"))
     assert f"is separated by {separator!r}, but the format has separator=';'" in error
     assert read(content, Reading) == READINGS
+
+
+@pytest.mark.parametrize(
+    "content, cause",
+    [
+        ("Readings by site, meter, kwh\nmeter;kwh (net)\nm-1;1\n", "the header lacks the columns kwh"),
+        ("Zaehler;Notiz\nm-1;gas, meter, kwh\nm-2;x\n", "has no header"),
+    ],
+)
+def test_a_stated_separator_that_the_file_uses_is_not_blamed_for_a_wrong_header(content, cause):
+    assert cause in error_of(content, Reading, format=FileFormat(separator=";"))
