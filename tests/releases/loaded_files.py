@@ -68,6 +68,14 @@ class Handlers:
         stated = claim_check.FileFormat(date_format="%d/%m/%Y", decimal=",")  # 0.4 can't import this name
         self.load(message, tx, message.rows(Order, format=stated))
 
+    def aliased_rows(self, message, tx):
+        """Load a model with a ``type`` alias for a number, whose digest has been marked as revised since 0.22."""
+        from pydantic import create_model  # only this load needs them
+        from typing_extensions import TypeAliasType
+
+        model = create_model("AliasedOrder", id=str, day=date, amount=TypeAliasType("Money", Decimal))
+        self.load(message, tx, message.rows(model))
+
     def rows_as_text(self, message, tx):
         """Fail for good at the first row without a date."""
 

@@ -13,6 +13,7 @@ _VARYING = re.compile(
     r"|(?P<time>\d{4}-\d\d-\d\dT[\d:.]+Z)"
     r"|(?P<postgres_time>\d{4}-\d\d-\d\dT[\d:.]+)"  # its width varies, because it has no trailing zeros
     r"|(?P<shard>(?<=orders#)[1-9]?\d\b)"
+    r"|(?P<hour>(?<=@uploads#acme#)\d+)"
     r"|(?P<microseconds>\b\d{16}\b)"
     r"|(?P<milliseconds>\b0?\d{13}\b)"
     r"|(?P<fraction>\b\d{10}\.\d+)"

@@ -137,6 +137,13 @@ def ledger(pipeline):
     pipeline.ingest(RuntimeError())
 
 
+def ledger_outage(pipeline):
+    """A notification whose handler met an outage, so that its record has the code of that failure."""
+    pipeline.aws.s3.put_object(Bucket=pipeline.name, Key="failing", Body="1")
+    pipeline.notify("failing", 1)
+    pipeline.ingest(Unavailable("no answer"))
+
+
 def ledger_checkpoint(pipeline):
     """A reconciliation that ran out of time after the first of two objects."""
     for key in ("a", "b"):
@@ -159,6 +166,17 @@ def uploads(pipeline):
     pipeline.post("/events", declaration("completed"))
     pipeline.consume()
     pipeline.upload("unconfirmed")
+
+
+def quota_of(pipeline, name=""):
+    """The variables for an upload API that allows each tenant two requests an hour."""
+    return {"upload_quota": 2, "upload_quota_table": pipeline.table("inbox"), "upload_quota_name": name}
+
+
+def upload_quotas(pipeline):
+    """The counters of two APIs that share a table, each after one request."""
+    for name in ("", "partners"):
+        pipeline.post("/uploads", declaration("counted"), **quota_of(pipeline, name))
 
 
 def compressed_payloads(pipeline):
@@ -186,6 +204,14 @@ def fifo_copies(pipeline):
     invalid = {"MessageBody": "no envelope", "MessageGroupId": "c", "MessageDeduplicationId": "invalid"}
     pipeline.aws.sqs.send_message(QueueUrl=pipeline.queue_url, **invalid)
     pipeline.consume(Rejected(), foreign="", **WITHOUT_DLQ)
+
+
+def fifo_withdrawn(pipeline):
+    """A message that blocked its group as invalid, and was then accepted, but whose handler has failed once."""
+    invalid = {"MessageBody": "plain text", "MessageGroupId": "a", "MessageDeduplicationId": "accepted"}
+    pipeline.aws.sqs.send_message(QueueUrl=pipeline.queue_url, **invalid)
+    pipeline.consume(foreign="", **WITHOUT_DLQ)
+    pipeline.consume(RuntimeError(), **WITHOUT_DLQ)
 
 
 def marker_rows(pipeline):
@@ -239,6 +265,17 @@ def load_in_a_format(pipeline):
     pipeline.handle(pausing(pipeline).rows_in_a_format)
 
 
+def load_of_aliased_rows(pipeline):
+    pipeline.publish(file_of(ORDERS))
+    pipeline.handle(pausing(pipeline).aliased_rows)
+
+
+def load_of_new_events(pipeline):
+    """A paused load that has only staged events, none of them a duplicate. 0.22 ended its digest with ``+``."""
+    pipeline.publish(file_of(PLAIN_ORDERS))
+    pipeline.handle(pausing(pipeline).staging(pipeline.outbox()))
+
+
 def load_of_events(pipeline):
     """A paused load that has only staged events. It has passed over one duplicate, and another one lies ahead."""
     pipeline.stage(event_for_row(IDS[1]), event_for_row(IDS[-2]))
@@ -263,18 +300,23 @@ SCENARIOS = (
     archive,
     fifo_outbox,
     ledger,
+    ledger_outage,
     ledger_checkpoint,
     reconciler_checkpoint,
     uploads,
+    upload_quotas,
     compressed_payloads,
     kept_messages,
     fifo_copies,
+    fifo_withdrawn,
     marker_rows,
     dropped_files,
     webhooks,
     load_of_items,
     load_of_rows,
     load_in_a_format,
+    load_of_aliased_rows,
+    load_of_new_events,
     load_of_events,
     replaced_file,
 )
@@ -285,11 +327,14 @@ SQL_SCENARIOS = (
     compressed_payloads,
     kept_messages,
     fifo_copies,
+    fifo_withdrawn,
     marker_rows,
     dropped_files,
     load_of_items,
     load_of_rows,
     load_in_a_format,
+    load_of_aliased_rows,
+    load_of_new_events,
     load_of_events,
     replaced_file,
 )

@@ -58,6 +58,20 @@ def test_a_paused_load_of_ambiguous_cells_applies_each_row_once(pipeline):
     check_finishes(pipeline, handlers(pipeline).rows)
 
 
+@of_each_format("load_of_aliased_rows")
+def test_a_paused_load_with_a_revised_digest_applies_each_row_once(pipeline):
+    check_finishes(pipeline, handlers(pipeline).aliased_rows)
+
+
+@of_each_format("load_of_new_events")
+def test_a_paused_load_of_new_events_stages_each_event_once(pipeline):
+    pipeline.handle(handlers(pipeline).staging(pipeline.outbox()))
+    assert (open_rows(pipeline), pipeline.in_flight) == ({}, [])
+    pipeline.sweep()
+    pipeline.consume()
+    assert sorted(pipeline.handled) == IDS
+
+
 @of_each_format("load_in_a_format")
 def test_a_paused_load_in_a_stated_format_applies_each_row_once(pipeline):
     check_finishes(pipeline, handlers(pipeline).rows_in_a_format)

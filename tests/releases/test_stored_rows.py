@@ -17,6 +17,7 @@ from tests.releases.recorded_samples import SAMPLES
 def recorded(store):
     samples = {"-".join(name): json.loads(path.read_text(encoding="utf-8")) for name, path in SAMPLES.items()}
     rows = {name: sample[store]["inbox"] for name, sample in samples.items() if sample.get(store, {}).get("inbox")}
+    rows.pop("0.22-upload_quotas", None)  # that table has only counters
     assert rows
     return pytest.mark.parametrize("stored", rows.values(), ids=list(rows))
 

@@ -337,9 +337,9 @@ class Pipeline:
     def reconciler(self):
         return self.wired(wiring.payload_reconciliation, settings.ReconcilerSettings, {})
 
-    def post(self, path, document):
+    def post(self, path, document, **changed):
         """Call the upload API, and return the response's status and JSON body."""
-        api = self.wired(wiring.upload_api, settings.UploadSettings, {})
+        api = self.wired(wiring.upload_api, settings.UploadSettings, changed)
         answer = api.handle({"routeKey": f"POST {path}", "body": json.dumps(document)})
         return answer["statusCode"], json.loads(answer["body"])
 
