@@ -10,7 +10,6 @@ from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Annotations, Match
 
 from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, DomainTable
-from claim_check_cdk.packaging import other_tools
 from claim_check_cdk.packaging.wheels import versions_in
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
@@ -74,9 +73,7 @@ def test_app_synthesizes_without_findings_and_loads_a_file(tmp_path):
         make_wheel(tmp_path / "wheels", "company_pricing", version=version)
     context = flags() | {"claim-check:build-dir": str(tmp_path / "build")}
     app = cdk.App(context=context, outdir=str(tmp_path / "assembly"))
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(other_tools, "_indexes_of_pip", list)  # whatever this machine has
-        pipeline = company_pipeline(app, project)
+    pipeline = company_pipeline(app, project)
     app.synth()
     stack = cdk.Stack.of(pipeline)
     assert findings(stack) == []

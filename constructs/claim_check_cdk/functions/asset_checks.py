@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Final
 
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
@@ -18,6 +19,12 @@ from claim_check_cdk.rules.asset_platform import check_platform
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.imports import check_imports
 from claim_check_cdk.rules.template import Resource, Templates
+
+_AFTER_NAMING_AN_INDEX: Final = (
+    "If you have a lock file, it may still pin the public package, so then lock again with --upgrade-package and each "
+    "private package's name. If the index only mirrors PyPI, or this function needs nothing from it, acknowledge this "
+    "finding instead."
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +52,7 @@ class AssetChecks:
             return
         self._check_size()
         self._warn_of_old_boto3()
+        self._check_indexes()
         self._warn_of_dependencies()
         self._warn_of_secrets()
         check_final_template(self.function, self._check_imports)
@@ -72,6 +80,10 @@ class AssetChecks:
         problem = next(filter(None, problems), None)
         if problem is not None:
             report(self.owner, "boto3-version", problem)
+
+    def _check_indexes(self) -> None:
+        if problems := self.bundle.ignored_indexes:
+            report(self.owner, "package-index", " ".join([*problems, _AFTER_NAMING_AN_INDEX]))
 
     def _warn_of_dependencies(self) -> None:
         for problem in self.bundle.warnings:

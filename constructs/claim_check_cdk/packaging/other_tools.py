@@ -4,55 +4,93 @@ from __future__ import annotations
 
 import configparser
 import os
+import re
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
+from urllib.request import url2pathname
+
+from packaging.utils import canonicalize_name
 
 LOCKS: Final = ("poetry.lock", "pdm.lock")
 """Lock files that list each ``[[package]]`` with its name and version."""
 
-_PIP_OPTIONS: Final = ("index-url", "extra-index-url")
+_UV_VARIABLES: Final = {"index-url": "UV_DEFAULT_INDEX", "extra-index-url": "UV_INDEX", "find-links": "UV_FIND_LINKS"}
+"""The options of pip that name a source of packages, each with the variable that does the same for uv."""
+
+_PYPI_HOSTS: Final = ("pypi.org", "pypi.python.org")
 _DIRECT_IN_POETRY: Final = ("directory", "file", "git", "url")
 _DIRECT_IN_PDM: Final = ("bzr", "git", "hg", "path", "svn", "url")
 
 
-def ignored_indexes(pyproject: Mapping[str, Any], used: Iterable[str]) -> list[str]:
-    """Return a warning for each index that is configured for pip, Poetry, or PDM, but that uv hasn't ``used``."""
-    known = set(map(_place, used))
+def ignored_indexes(
+    pyproject: Mapping[str, Any], packages: Collection[str] | None, indexes_of_uv: Callable[[], Iterable[str]]
+) -> list[str]:
+    """Describe each index of pip, Poetry, or PDM that uv doesn't know, and that may have one of the ``packages``.
+
+    ``packages`` has normalized names, or is None if they're unknown.
+    """
+    configured = [*_indexes_of_pip(), *_sources_of(pyproject)]
+    private = [(setting, url, variable) for setting, url, variable in configured if _may_supply(url, packages)]
+    known = set(map(_place, indexes_of_uv())) if private else set()
     return [
         f"{setting} names the package index {_place(url)}, but uv ignores that setting, so a public package could be "
-        "deployed in place of your private one. Fix: set UV_DEFAULT_INDEX to the index's URL, or add it as "
-        "[[tool.uv.index]] in pyproject.toml."
-        for setting, url in (*_indexes_of_pip(), *_sources_of(pyproject))
+        f"deployed in place of your private one. Fix: set {variable} to the same location."
+        for setting, url, variable in private
         if _place(url) not in known
     ]
+
+
+def _may_supply(url: str, packages: Collection[str] | None) -> bool:
+    """Return whether an index may have a private package. Only a local folder shows which packages it has."""
+    folder = _local_path(url)
+    if folder is None:
+        return urlsplit(url).hostname not in _PYPI_HOSTS
+    if packages is None or folder.is_file():  # A file is a page of links.
+        return folder.exists()
+    # An index has a folder for each package. Otherwise, a file's name has a hyphen and the version after the package's.
+    names = [one.name if one.is_dir() else re.split(r"-\d", one.name)[0] for one in folder.glob("*")]
+    return any(canonicalize_name(name) in packages for name in names)
+
+
+def _local_path(url: str) -> Path | None:
+    if url.startswith("file:"):
+        return Path(url2pathname(urlsplit(url).path))
+    return None if "://" in url else Path(os.path.expanduser(url))  # noqa: PTH111 - Path raises for an unknown user
 
 
 def direct_source(package: Mapping[str, Any]) -> str | None:
     """Return the file, URL, folder, or repository that a locked package comes from, or None if it's from an index."""
     source = package.get("source", {})  # Poetry has a source table. PDM puts these keys in the package itself.
     if source.get("type") in _DIRECT_IN_POETRY:
-        return _place(source["url"])
-    return next((_place(package[key]) for key in _DIRECT_IN_PDM if key in package), None)
+        return _without_credentials(source["url"])
+    return next((_without_credentials(package[key]) for key in _DIRECT_IN_PDM if key in package), None)
 
 
 def _place(url: str) -> str:
+    """Return an index's location in a form that can be compared and shown."""
+    path = _local_path(url)
+    return _without_credentials(url) if path is None else str(path.resolve())
+
+
+def _without_credentials(url: str) -> str:
     """Return a URL without its scheme and credentials."""
     parts = urlsplit(url)
     return f"{parts.netloc.rpartition('@')[2]}{parts.path}".rstrip("/")
 
 
-def _sources_of(pyproject: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _sources_of(pyproject: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
     for tool in ("poetry", "pdm"):
         for source in pyproject.get("tool", {}).get(tool, {}).get("source", ()):
             if "url" in source:
-                yield f"[[tool.{tool}.source]]", source["url"]
+                yield f"[[tool.{tool}.source]]", source["url"], "UV_INDEX"
 
 
-def _indexes_of_pip() -> Iterator[tuple[str, str]]:
+def _indexes_of_pip() -> Iterator[tuple[str, str, str]]:
+    """Yield the setting, the URL, and uv's equivalent variable for each of pip's indexes."""
     settings: dict[str, tuple[str, str]] = {}  # Keyed by option. As in pip, later values win.
     for file in _pip_files():
         parser = configparser.RawConfigParser()
@@ -61,12 +99,12 @@ def _indexes_of_pip() -> Iterator[tuple[str, str]]:
         for section in filter(parser.has_section, ("global", "install")):
             for name, urls in parser.items(section):
                 settings[name.replace("_", "-")] = (f"{name} in {file}", urls)
-    for option in _PIP_OPTIONS:
+    for option, uv_variable in _UV_VARIABLES.items():
         variable = f"PIP_{option.upper().replace('-', '_')}"
         if os.environ.get(variable):
             settings[option] = (variable, os.environ[variable])
         setting, urls = settings.get(option, ("", ""))
-        yield from ((setting, url) for url in urls.split())
+        yield from ((setting, url, uv_variable) for url in urls.split())
 
 
 def _pip_files() -> list[Path]:

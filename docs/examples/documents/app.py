@@ -22,6 +22,8 @@ pipeline = ClaimCheckPipeline(
     requirements_lock=HERE / "requirements.lock",
     alarm_topic=alarm_topic,
 )
+# These packages are all public, so it does no harm that uv ignores any index that is configured for pip.
+cdk.Annotations.of(pipeline).acknowledge_warning("claim-check:package-index")
 
 logs = AccessLogBucket(stack, "ResultLogs").bucket
 results = s3.Bucket(stack, "Results", enforce_ssl=True, server_access_logs_bucket=logs)

@@ -2,9 +2,12 @@
 
 import hashlib
 import json
-import os
 import re
+import threading
 import tomllib
+from collections.abc import Iterator
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from importlib.metadata import requires
 from pathlib import Path
 
@@ -18,7 +21,7 @@ from claim_check_cdk.packaging.bundling import BundlingError, bundle
 from claim_check_cdk.packaging.requirements import requirements_of
 from claim_check_cdk.packaging.wheels import SUPPORTED, versions_in
 from tests.support.pages import ROOT
-from tests.support.templates import make_stack, warnings_of
+from tests.support.templates import accept, errors_of, make_stack, warnings_of
 from tests.support.wheels import make_wheel, write_files
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("runtime")]
@@ -32,9 +35,6 @@ def _in_an_empty_folder(tmp_path, wheelhouse, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path / "cwd")
     (tmp_path / "uv.toml").write_text("no-index = true\n")
     monkeypatch.setenv("UV_CONFIG_FILE", str(tmp_path / "uv.toml"))
-    monkeypatch.setenv("PIP_CONFIG_FILE", os.devnull)
-    for variable in ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL"):
-        monkeypatch.delenv(variable, raising=False)
     make_wheel(wheelhouse, "imaging", requires=["codec"])
     make_wheel(wheelhouse, "codec")
 
@@ -362,8 +362,27 @@ def test_the_error_for_a_missing_package_mentions_its_locked_source(tmp_path) ->
 INDEX = "https://aws:secret@packages.example.com/simple/"
 
 
-@pytest.mark.parametrize("setting", ["PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "pip.conf", "poetry", "pdm"])
-def test_the_warning_about_an_ignored_package_index_omits_the_password(tmp_path, monkeypatch, setting) -> None:
+def index_errors(file: Path) -> list[str]:
+    stack = make_stack()
+    ClaimCheckFunction(stack, "Function", requirements_lock=file)
+    errors = errors_of(stack, "package-index")
+    accept(stack, "package-index")
+    assert errors_of(stack, "package-index") == []
+    return errors
+
+
+@pytest.mark.parametrize(
+    "setting, variable",
+    [
+        ("PIP_INDEX_URL", "UV_DEFAULT_INDEX"),
+        ("PIP_EXTRA_INDEX_URL", "UV_INDEX"),
+        ("PIP_FIND_LINKS", "UV_FIND_LINKS"),
+        ("pip.conf", "UV_DEFAULT_INDEX"),
+        ("poetry", "UV_INDEX"),
+        ("pdm", "UV_INDEX"),
+    ],
+)
+def test_an_ignored_package_index_is_an_error_that_omits_the_password(tmp_path, monkeypatch, setting, variable) -> None:
     file = project_with(tmp_path / "project", "pyproject.toml", "imaging")
     if setting == "pip.conf":
         write_files(tmp_path, {setting: f"[global]\nindex-url = {INDEX}\n"})
@@ -372,8 +391,33 @@ def test_the_warning_about_an_ignored_package_index_omits_the_password(tmp_path,
         monkeypatch.setenv(setting, INDEX)
     else:
         file.write_text(pyproject("imaging", more=f'[[tool.{setting}.source]]\nname = "ours"\nurl = "{INDEX}"\n'))
-    (warning,) = [text for text in bundle(requirements_lock=file).warnings if "example.com" in text]
-    assert [text in warning for text in (setting, "UV_DEFAULT_INDEX", "secret")] == [True, True, False]
+    (error,) = index_errors(file)
+    assert [text in error for text in (setting, variable, "secret")] == [True, True, False]
+
+
+@pytest.mark.parametrize(
+    "files, is_refused",
+    [
+        ({"codec/index.html": ""}, True),
+        ({"Codec-2.0-py3-none-any.whl": ""}, True),
+        ({"codec-tools/index.html": "", "codec_tools-1.0.tar.gz": "", "tiny-dependency/index.html": ""}, False),
+        ({}, False),
+    ],
+)
+def test_a_local_index_counts_only_if_it_has_one_of_the_users_packages(
+    tmp_path, monkeypatch, files, is_refused
+) -> None:
+    monkeypatch.setenv("PIP_EXTRA_INDEX_URL", write_files(tmp_path / "an index", files).as_uri())
+    file = project_with(tmp_path / "project", "requirements.txt", "imaging")
+    assert len(bundle(requirements_lock=file).ignored_indexes) == is_refused
+
+
+def test_neither_pypi_nor_the_librarys_own_packages_count(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("PIP_INDEX_URL", "https://pypi.org" + "/simple")
+    assert not bundle(requirements_lock=project_with(tmp_path / "one", "requirements.txt", "imaging")).ignored_indexes
+    monkeypatch.setenv("PIP_INDEX_URL", INDEX)
+    assert not bundle().ignored_indexes
+    assert not bundle(requirements_lock=project_with(tmp_path / "two", "pyproject.toml")).ignored_indexes
 
 
 def test_the_error_for_a_missing_package_mentions_the_pip_index_url_variable_when_it_is_set(
@@ -384,16 +428,57 @@ def test_the_error_for_a_missing_package_mentions_the_pip_index_url_variable_whe
         installed(project_with(tmp_path / "project", "requirements.txt", "private"))
 
 
-def test_a_pip_index_that_uv_also_uses_causes_no_warning(tmp_path, monkeypatch) -> None:
-    (tmp_path / "index" / "private").mkdir(parents=True)
-    make_wheel(tmp_path / "index" / "private", "private")
-    (wheel,) = (tmp_path / "index" / "private").iterdir()
-    write_files(wheel.parent, {"index.html": f'<a href="{wheel.name}">{wheel.name}</a>'})
-    (tmp_path / "uv.toml").write_text("")
-    monkeypatch.delenv("UV_NO_INDEX")
-    for variable in ("PIP_INDEX_URL", "UV_DEFAULT_INDEX"):
-        monkeypatch.setenv(variable, (tmp_path / "index").as_uri())
-    assert bundle(requirements_lock=project_with(tmp_path / "project", "requirements.txt", "private")).warnings == ()
+@pytest.fixture
+def private_index(tmp_path, monkeypatch) -> Iterator[str]:
+    """The URL of an index that only pip knows. uv's default index has another package with the same name."""
+    for place in ("public", "private"):
+        folder = tmp_path / "served" / place / "rates"
+        folder.mkdir(parents=True)
+        make_wheel(folder, "rates", body=place)
+    handler = partial(SimpleHTTPRequestHandler, directory=tmp_path / "served")
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        (tmp_path / "uv.toml").write_text("")
+        monkeypatch.delenv("UV_NO_INDEX")
+        monkeypatch.setenv("UV_DEFAULT_INDEX", f"{url}/public")
+        monkeypatch.setenv("PIP_EXTRA_INDEX_URL", f"{url}/private/")
+        yield f"{url}/private"
+        server.shutdown()
+
+
+@pytest.mark.parametrize("kind", ["requirements.txt", "pyproject.toml", "uv.lock", "requirements.lock"])
+def test_following_the_advice_about_an_index_deploys_the_private_package(
+    tmp_path, monkeypatch, private_index, kind
+) -> None:
+    project = write_files(tmp_path / "project", {"requirements.txt": "rates", "pyproject.toml": pyproject("rates")})
+    compile_command = ["pip", "compile", "--universal", "--generate-hashes", "requirements.txt", "--output-file", kind]
+    command = {"uv.lock": ["lock"], "requirements.lock": compile_command}.get(kind)
+
+    def lock(*options: str) -> None:
+        if command:
+            uv.run([uv.find_uv(), *command, *options], cwd=project).check_returncode()
+
+    lock()
+    (error,) = index_errors(project / kind)
+    monkeypatch.setenv(re.search(r"set (UV_\w+)", error)[1], private_index)
+    lock(re.search(r"lock again with (\S+)", error)[1], "rates")
+    assert index_errors(project / kind) == []
+    assert (bundle(requirements_lock=project / kind).path / "rates" / "__init__.py").read_text() == "private"
+
+
+@pytest.mark.parametrize("setting", ["uv.toml", "requirements.txt", "pyproject.toml"])
+def test_any_of_uvs_settings_can_name_the_index(tmp_path, monkeypatch, private_index, setting) -> None:
+    index = f'index]]\nname = "ours"\nurl = "{private_index}"\n'
+    only_for_rates = f'[[tool.uv.{index}explicit = true\n[tool.uv.sources]\nrates = {{ index = "ours" }}\n'
+    files = {
+        "uv.toml": {"uv.toml": f"[[{index}", "requirements.txt": "rates"},
+        "requirements.txt": {"requirements.txt": f"--extra-index-url={private_index}\nrates"},
+        "pyproject.toml": {"pyproject.toml": pyproject("rates", more=only_for_rates)},
+    }
+    monkeypatch.delenv("UV_CONFIG_FILE")  # it would hide the project's settings
+    asset = bundle(requirements_lock=requirements_of(write_files(tmp_path / "project", files[setting])))
+    assert (asset.ignored_indexes, (asset.path / "rates" / "__init__.py").read_text()) == ([], "private")
 
 
 # --- Packages that the library needs, too ---------------------------------------------------------------------------
