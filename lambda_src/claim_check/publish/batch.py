@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, PublishError
-from claim_check.messages.event import Event, keep_id, overwritten_events
+from claim_check.messages.event import Event, keep_id
 from claim_check.messages.payload_kinds import Inline, SentInline
 from claim_check.payloads.source import Step
 from claim_check.payloads.watched_files import WatchedFile
@@ -72,8 +72,6 @@ class Batch:
     ) -> list[Published | Unpublished]:
         if isinstance(events, list | tuple):  # none of the caller's code runs between its events
             window: windows.Window = [(event, event.payload) for event in events]
-            for index in overwritten_events(events):
-                window[index] = events[index], _overwritten()
             self._publish_window(window, trace_header, on_progress)
             self._keep_ids_if_failed(events)
         else:
@@ -225,15 +223,6 @@ def _without_long_body(result: Published) -> Published:
         content_type=payload.content_type, content_length=payload.content_length, sha256=payload.sha256
     )
     return replace(result, payload=sent, envelope=result.envelope and replace(result.envelope, payload=sent))
-
-
-def _overwritten() -> InvalidEvent:
-    return InvalidEvent(
-        "payload",
-        "its file or buffer was overwritten for another event in this list",
-        limit="content that stays unchanged until it's published",
-        fix="give each event its own file, or pass the content as bytes",
-    )
 
 
 def _overtaken(draft: Draft) -> Overtaken:

@@ -12,7 +12,14 @@ from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_event_bus, is_fifo
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
-from claim_check.messages.event import Event, file_has_changed, has_encoded_json, published_domain_ref, take_kept_id
+from claim_check.messages.event import (
+    Event,
+    file_has_changed,
+    has_encoded_json,
+    published_domain_ref,
+    require_own_content,
+    take_kept_id,
+)
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads import source as payload_source
 from claim_check.payloads.credential_errors import credential_errors_as
@@ -162,6 +169,8 @@ class Preparation:
         if isinstance(draft.payload, ClaimCheckError):
             return draft.payload
         try:
+            if draft.payload is draft.event.payload:  # otherwise it was checked and captured when it was yielded
+                require_own_content(draft.event)
             with payload_source.opened(
                 draft.payload,
                 max_bytes=self.max_payload_bytes,

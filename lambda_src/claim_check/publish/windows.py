@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from typing import Final, TypeAlias
 
 from claim_check.errors import ClaimCheckError
-from claim_check.messages.event import Event
+from claim_check.messages.event import Event, require_own_content
 from claim_check.payloads.handover import Handover, failure_of
 from claim_check.payloads.source import Readable
 from claim_check.spec.limits import MIB
@@ -29,6 +29,7 @@ def next_window(events: Iterator[Event], cleanup: ExitStack, *, max_bytes: int) 
     for event in events:
         payload = event.payload
         try:
+            require_own_content(event)
             window.append((event, handover.take(payload)))
         except Exception as error:  # noqa: BLE001 - see `failure_of`
             window.append((event, failure_of(error)))

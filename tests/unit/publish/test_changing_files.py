@@ -8,16 +8,17 @@ import tempfile
 import threading
 import tracemalloc
 import weakref
+from contextlib import ExitStack, suppress
 from types import SimpleNamespace
 
 import pytest
 import urllib3
 
-from claim_check import Event, InvalidEvent, Producer, Published, PublishError
+from claim_check import Event, InvalidEvent, Producer, Published, PublishError, Table
 from claim_check.payloads import watched_files
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.spec.limits import MIB
-from claim_check.testing import InMemoryObjects
+from claim_check.testing import InMemoryObjects, InMemoryOutbox, run, run_batch
 from claim_check.testing.results import content_of
 from claim_check.testing.world import Simulation
 from tests.support.batches import results_of
@@ -187,6 +188,108 @@ def test_events_in_a_list_are_rejected_if_their_file_was_reused_for_a_later_one(
     first, second, same = results_of(producer, [*events, event_of(path)])
     assert "overwritten for another event" in str(first.error)
     assert second.payload.body == same.payload.body == "22"
+
+
+def reports(payload_for, padding=0, tenants=("acme", "beta")):
+    """Yield an event for each tenant. The payloads have the same length."""
+    for tenant in tenants:
+        yield Event("Filed", tenant_id=tenant, message_id="july", payload=payload_for(bytes(padding) + tenant.encode()))
+
+
+@pytest.fixture(params=["path", "path with one timestamp", "open file", "buffer", "temporary file"])
+def reused(request, path):
+    """A function that puts content into the same file each time, and returns that as a payload."""
+
+    def on_disk(content):
+        path.write_bytes(content)
+        if request.param == "path with one timestamp":  # as within one tick of the clock
+            os.utime(path, (0, 0))
+        return cleanup.enter_context(path.open("rb")) if request.param == "open file" else path
+
+    def refill(content):
+        file.seek(0)
+        file.write(content)
+        file.seek(0)
+        return file
+
+    with ExitStack() as cleanup:
+        file = io.BytesIO() if request.param == "buffer" else cleanup.enter_context(tempfile.TemporaryFile())
+        yield refill if request.param in {"buffer", "temporary file"} else on_disk
+
+
+@pytest.mark.parametrize("padding", [0, MIB])
+@pytest.mark.parametrize("collect", [list, iter])
+def test_stage_many_commits_nothing_if_its_events_reuse_a_file(reused, collect, padding):
+    outbox = InMemoryOutbox()
+
+    def stage():
+        with outbox.transaction() as tx, suppress(InvalidEvent):
+            tx.put(Table("reports", partition_key="id"), {"id": "july"})
+            outbox.stage_many(collect(reports(reused, padding)), tx)
+
+    with pytest.raises(InvalidEvent, match="overwritten for another event"):
+        stage()
+    assert (outbox.staged, outbox.writes) == ([], [])
+
+
+@pytest.mark.parametrize("way", ["stage loop", "bytes"])
+def test_each_tenant_gets_its_own_content_after_either_advised_change(reused, way):
+    outbox = InMemoryOutbox()
+    with outbox.transaction() as tx:
+        if way == "bytes":
+            outbox.stage_many(reports(bytes), tx)
+        else:
+            for event in reports(reused):
+                outbox.stage(event, tx)
+    assert {one.tenant_id: outbox.read(one) for one in outbox.staged} == {"acme": b"acme", "beta": b"beta"}
+
+
+def test_stage_many_takes_a_files_content_from_the_yield_even_if_its_event_is_older(path):
+    def events():
+        for tenant in ("acme", "beta"):
+            event = Event("Filed", tenant_id=tenant, payload=path)
+            path.write_bytes(tenant.encode())
+            yield event
+
+    outbox = InMemoryOutbox()
+    with pytest.raises(InvalidEvent, match="overwritten for another event"), outbox.transaction() as tx:
+        outbox.stage_many(events(), tx)
+
+
+def test_stage_many_accepts_a_shared_file_and_one_that_is_flushed_after_the_yield(path, tmp_path):
+    def events():
+        path.write_bytes(b"shared")
+        yield from (event_of(path), event_of(path))
+        with (tmp_path / "late").open("wb") as file:
+            file.write(b"late")
+            yield event_of(tmp_path / "late")
+
+    outbox = InMemoryOutbox()
+    with outbox.transaction() as tx:
+        outbox.stage_many(events(), tx)
+    assert [outbox.read(one) for one in outbox.staged] == [b"shared", b"shared", b"late"]
+
+
+def test_an_overwritten_event_is_rejected_alone_in_a_retry_and_from_a_generator(producer, reused):
+    first, _ = reports(reused)
+    with pytest.raises(InvalidEvent, match="overwritten for another event"):
+        producer.publish(first)
+    for events in ([first], iter([first])):
+        assert "overwritten for another event" in str(results_of(producer, events)[0].error)
+    with pytest.raises(InvalidEvent, match="overwritten for another event"):
+        run_batch(lambda _: None, [first])
+
+
+def test_a_load_does_not_stage_an_overwritten_event_after_splitting_its_batch(path):
+    def write(content):
+        path.write_bytes(content)
+        return path
+
+    outbox = InMemoryOutbox()
+    tenants = ("acme", "beta", "coop", "dyna")
+    result = run(lambda _, tx: tx.load(reports(write, tenants=tenants), outbox.stage_many), b"", interruptions=0)
+    assert result.dead_lettered
+    assert [outbox.read(one) for one in result.staged] == [b"acme"]
 
 
 def test_an_inline_payload_is_the_content_that_was_hashed(producer, path):
