@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import pytest
-from aws_cdk import App, NestedStack
+from aws_cdk import App, Environment, NestedStack
 from aws_cdk import aws_cloudwatch as cloudwatch
+from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
+from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 from aws_cdk.aws_cloudwatch_actions import SnsAction
 
-from claim_check_cdk import AlarmTopic, InvalidSettingsError
-from tests.support.templates import findings, make_stack, only, resources, statements
+from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, InvalidSettingsError
+from tests.support.templates import errors_of, findings, make_stack, new_app, only, resources, statements, warnings_of
 
 ACCOUNT = {"StringEquals": {"aws:SourceAccount": {"Ref": "AWS::AccountId"}}}
 
@@ -37,6 +39,59 @@ def test_cloudwatch_can_use_the_topics_customer_managed_key() -> None:
     assert allowed["Principal"] == {"Service": "cloudwatch.amazonaws.com"}
     assert allowed["Action"] == ["kms:Decrypt", "kms:GenerateDataKey*"]
     assert allowed["Condition"] == ACCOUNT
+
+
+HOME, OTHER = "111122223333", "444455556666"
+
+
+def in_accounts():
+    app = new_app()
+    return [make_stack(f"In{one}", app=app, env=Environment(account=one, region="eu-west-1")) for one in (HOME, OTHER)]
+
+
+def allow_alarms_of(account):
+    return iam.PolicyStatement(
+        actions=["sns:Publish"],
+        resources=["*"],
+        principals=[iam.ServicePrincipal("cloudwatch.amazonaws.com")],
+        conditions={"StringEquals": {"aws:SourceAccount": account}},
+    )
+
+
+def test_a_topic_with_the_default_policy_is_rejected_for_another_accounts_alarms() -> None:
+    stacks = in_accounts()
+    topic = sns.Topic(stacks[0], "Alarms", topic_name="alarms")
+    for stack in stacks:
+        ClaimCheckPipeline(stack, "Pipeline", alarm_topic=topic)
+    (error,) = errors_of(stacks[0], "permissions")
+    assert (OTHER in error, "enforce_ssl=True" in error) == (True, True)
+
+
+def test_a_topic_that_requires_tls_admits_the_alarms_of_both_accounts() -> None:
+    stacks = in_accounts()
+    topic = sns.Topic(stacks[0], "Alarms", topic_name="alarms", enforce_ssl=True)
+    for stack in stacks:
+        ClaimCheckPipeline(stack, "Pipeline", alarm_topic=topic)
+    _, *allowed = statements(only(Template.from_stack(stacks[0]), "AWS::SNS::TopicPolicy"))
+    assert [one["Condition"]["StringEquals"]["aws:SourceAccount"] for one in allowed] == [HOME, OTHER]
+
+
+@pytest.mark.parametrize("allowed, error_count", [([HOME], 1), ([OTHER], 1), ([HOME, OTHER], 0)])
+def test_the_apps_own_topic_policy_must_admit_every_account_with_alarms(allowed, error_count) -> None:
+    stacks = in_accounts()
+    topic = sns.Topic(stacks[0], "Alarms", topic_name="alarms")
+    sns.TopicPolicy(stacks[0], "Policy", topics=[topic]).document.add_statements(allow_alarms_of(allowed))
+    for stack in stacks:
+        ClaimCheckPipeline(stack, "Pipeline", alarm_topic=topic)
+    assert len(errors_of(stacks[0], "permissions")) == error_count
+
+
+@pytest.mark.parametrize("owner, warning_count", [(HOME, 0), (OTHER, 1)])
+def test_an_imported_topic_gets_a_warning_if_it_is_in_another_account(owner, warning_count) -> None:
+    stack, _ = in_accounts()
+    topic = sns.Topic.from_topic_arn(stack, "Alarms", f"arn:aws:sns:eu-west-1:{owner}:alarms")
+    ClaimCheckPipeline(stack, "Pipeline", alarm_topic=topic)
+    assert len(warnings_of(stack, "resource-policy")) == warning_count
 
 
 def test_each_email_address_gets_a_subscription() -> None:
