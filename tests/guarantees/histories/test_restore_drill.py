@@ -376,18 +376,25 @@ def test_a_skipped_event_that_comes_back_under_a_new_id_is_named(account, wareho
 
 
 @on_dynamodb
-@pytest.mark.parametrize("denied, to_send", [("BatchGetItem", 1), ("Query", 0)])
-def test_an_outbox_that_cannot_be_read_is_not_a_success(account, warehouse, denied, to_send):
+@pytest.mark.parametrize("denied, exit_code", [("BatchGetItem", 1), ("Query", 1), ("ListFunctions", 2)])
+def test_nothing_is_sent_unless_the_outboxes_can_be_read(account, warehouse, monkeypatch, denied, exit_code):
     def deny(_service, operation, request):
-        if operation == denied and "restored-outbox" in [request.get("TableName"), *request.get("RequestItems", ())]:
+        tables = [request.get("TableName"), *request.get("RequestItems", ())]
+        if operation == denied and (operation == "ListFunctions" or "restored-outbox" in tables):
             response = {"Error": {"Code": "AccessDeniedException"}, "ResponseMetadata": {"HTTPStatusCode": 400}}
             raise ClientError(response, operation)
 
     operator = Operator(warehouse)
     warehouse.publish("a", "1?")
     repair_upstream(operator)
+    for name, value in warehouse.consumer("shipping").variables.items():  # so that finding it needs no lookup
+        monkeypatch.setenv(name, value)
     account.before_call.append(deny)
 
-    preview = operator.rerun("shipping", "--json")
-    assert (preview.exit_code, "may be applied twice" in preview.stderr) == (1, True)
-    assert json.loads(preview.stdout)["messages"] == to_send
+    for options in ([], ["--go"]):
+        refused = operator.rerun("shipping", *options)
+        assert (refused.exit_code, "could be applied twice" in refused.stderr) == (exit_code, True)
+    account.before_call.remove(deny)
+    operator.rerun("shipping", "--go")
+    operator.take_steps(8, 9)
+    assert warehouse.tables()["shipped a"] == ["1?"]

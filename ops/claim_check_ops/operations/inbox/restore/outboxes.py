@@ -21,7 +21,13 @@ from claim_check.messages.delivery import is_fifo
 from claim_check.outbox.rows import OutboxRow
 from claim_check.settings import ConsumerSettings, ProducerSettings, RelaySettings
 from claim_check.spec import tables
-from claim_check_ops.discovery.inventory import DeploymentNotFound, current_inventory, settings_of
+from claim_check_ops.discovery.inventory import (
+    DeploymentNotFound,
+    current_inventory,
+    settings_of,
+    unreadable,
+    why_unreadable,
+)
 from claim_check_ops.operations.inbox.rerun import KeptMessages
 from claim_check_ops.operations.inbox.restore.former import ID_REUSED, MissingEvents, changed_rows, was_processed
 
@@ -34,6 +40,10 @@ _WAITS: Final = "it must wait for the relay, which sends an earlier event of its
 _SENT_BY_RELAY: Final = f"{_WAITS}, and then this one"
 _SEND_LATER: Final = (
     f"{_WAITS}. Any later ones in the outbox will overtake it. Fix: start the relay, and then run this command again"
+)
+_UNCHECKED: Final = (
+    "--from: nothing was sent. The outboxes cannot be checked, so an event that one has staged again could be applied "
+    "twice."
 )
 
 _GENERATED_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -71,9 +81,8 @@ class Route(NamedTuple):
 def routes_to(consumer: ConsumerSettings) -> set[Route]:
     inventory = current_inventory()
     inventory.reject_outdated(lambda function: function.mentions(consumer.bucket))
-    inventory.report_unreadable(
-        "An event that an outbox has staged again may be applied twice", ("claim_check.handlers.outbox",)
-    )
+    if relays := unreadable(inventory.functions, ("claim_check.handlers.outbox",)):
+        raise DeploymentNotFound(why_unreadable(*relays))
     return {
         Route(relay.table, name)
         for relay in settings_of(RelaySettings, inventory.functions_and_workers())
@@ -110,7 +119,7 @@ class OutboxComparison(NamedTuple):
 
     Attributes:
         missing: The missing events, with those that depend on the relay moved to ``left_out``.
-        read_error: Why the outboxes couldn't be read in full.
+        read_error: Why the outboxes couldn't be read in full, which is allowed only if the events are named.
         failed_count: How many of the consumer's outbox rows have failed, or 0 if no event depends on the relay.
     """
 
@@ -132,9 +141,8 @@ def compare_with_outboxes(
         unstaged = _find_unstaged(sought, missing.undone, routes, fifo=fifo, is_named=is_named, on_progress=on_progress)
         unsent = _still_to_send(routes, events)
     except (DeploymentNotFound, ReadRefused, Unavailable) as error:
-        # If the functions can't be listed, there may be no outbox.
-        if sought and not (is_named or isinstance(error, DeploymentNotFound)):
-            missing = replace(missing, risks_loss_or_repeat=True)
+        if not is_named:  # A named event is sent even if an outbox has staged its content again.
+            raise type(error)(f"{_UNCHECKED} {error}") from None
         return _decide(missing, unstaged, unsent={}, fifo=fifo)._replace(read_error=error)
     return _decide(missing, unstaged, unsent, fifo=fifo)
 
