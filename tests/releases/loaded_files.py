@@ -1,12 +1,13 @@
 """The files and handlers of the recorded loads. The samples hold hashes of these items, so never change them."""
 
 import csv
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
 
 import claim_check
-from claim_check import Event, PermanentError, Table
+from claim_check import AlreadyStaged, Event, PermanentError, Table
 
 ROWS = 8
 PAUSED_AFTER = 4
@@ -91,7 +92,8 @@ class Handlers:
         """Return a handler that writes nothing but an event for each row."""
 
         def stage(tx, name):
-            outbox.stage(event_for_row(name), tx)
+            with suppress(AlreadyStaged):
+                outbox.stage(event_for_row(name), tx)
 
         return lambda message, tx: self.load(message, tx, message.rows(), stage)
 

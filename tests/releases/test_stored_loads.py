@@ -8,7 +8,7 @@ import pytest
 
 from claim_check import FileFormat
 from claim_check.metrics import Metric
-from tests.releases.loaded_files import IDS, PAUSED_AFTER, PLAIN_ORDERS, Handlers, Order
+from tests.releases.loaded_files import IDS, PAUSED_AFTER, PLAIN_ORDERS, Handlers, Order, event_for_row
 from tests.releases.recorded_samples import of_each_format
 from tests.releases.stored_samples import BROKEN_FILE, file_of
 from tests.support.stored_data import TENANT
@@ -106,11 +106,15 @@ def test_a_paused_load_of_events_passes_over_a_duplicate_and_stages_each_event_o
 
 
 @of_each_format("load_of_events")
-def test_a_paused_load_that_passed_over_a_duplicate_may_write_nothing_else(pipeline):
-    pipeline.handle(lambda message, tx: handlers(pipeline).load(message, tx, message.rows()))
-    assert pipeline.applied() == {}
+def test_a_paused_load_of_events_stops_before_a_duplicate_that_it_does_not_catch(pipeline):
+    outbox = pipeline.outbox()
+
+    def stage(tx, name):
+        outbox.stage(event_for_row(name), tx)
+
+    pipeline.handle(lambda message, tx: handlers(pipeline).load(message, tx, message.rows(), stage))
     row = open_rows(pipeline)["file"]
-    assert (row["lastCode"], row["committedItems"]) == ("AlreadyStaged", PAUSED_AFTER)
+    assert (row["lastCode"], row["committedItems"]) == ("AlreadyStaged", len(IDS) - 2)
 
 
 @of_each_format("replaced_file")

@@ -26,7 +26,6 @@ from claim_check.errors import (
     RetryLater,
     UnsupportedVersion,
 )
-from claim_check.handler.call_loop import StagedAgain
 from claim_check.handler.commit_checks import current_transaction, recording_refusals, refuse
 from claim_check.handler.futures import is_future, wait_for_futures_in
 from claim_check.handler.message import Message
@@ -368,7 +367,7 @@ def deciding_error(error: Exception) -> Exception:
 
 
 def _leniency(error: Exception) -> tuple[bool, bool, float, float]:
-    is_failure = not isinstance(error, StartOver | StagedAgain | LostLease)
+    is_failure = not isinstance(error, StartOver | LostLease)
     is_refunded = isinstance(error, ConsumeError) and error.refunded
     delay = error.seconds if isinstance(error, RetryLater) else None
     return not is_failure, is_refunded, _attempts_allowed(error), delay or 0
