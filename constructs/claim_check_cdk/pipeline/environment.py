@@ -8,11 +8,13 @@ from typing import Final
 
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
+from constructs import Construct
 
 from claim_check.settings import ConsumerSettings, InlineMode, ProducerSettings, WireFormat
 from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES
 from claim_check.spec.state_settings import StateSettings
 from claim_check_cdk.base.tokens import known_bytes, known_seconds, number_text
+from claim_check_cdk.monitoring.alarm_set import service_name
 from claim_check_cdk.pipeline.mismatches import Receiver
 from claim_check_cdk.pipeline.props import accepted_versions
 from claim_check_cdk.pipeline.resources import Resources
@@ -22,6 +24,11 @@ from claim_check_cdk.routes.subscription import Topic, destination_of, message_b
 
 WEBHOOK_HANDLER: Final = "claim_check.aws.webhooks:deliver"
 """The handler of a `WebhookDelivery`, which reads nothing from the bucket, but sends small payloads to endpoints."""
+
+
+def producer_service(pipeline: Construct, service: str, topic: Topic | None) -> str:
+    """Return a publisher's name in logs and metrics. A topic's publishers have its name, as in ``from_stack``."""
+    return f"{service if topic is None else service_name(pipeline, topic.node.id)}-producer"
 
 
 @dataclass(frozen=True)
@@ -52,7 +59,7 @@ class Environment:
             inline_limit_bytes=min(DEFAULT_INLINE_LIMIT_BYTES if inline_limit is None else inline_limit, largest),
             before_send_seconds=known_seconds(self.resources.terms.before_send) or 0,
             fair_queues=props["fair_queues"],
-            service=f"{self.service}-producer",
+            service=producer_service(self.resources.consumer.scope, self.service, topic),
             wire_format=wire_format,
         )
 

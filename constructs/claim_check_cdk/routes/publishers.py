@@ -10,17 +10,21 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+from aws_cdk import aws_events as events
+from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct, IConstruct
 
-from claim_check_cdk.base.findings import report, report_at_synth
+from claim_check.spec.wire_format import EVENT_SOURCE
+from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.registry import env_advice, is_same_resource
 from claim_check_cdk.routes.event_rule import EVENTS_SERVICE
 from claim_check_cdk.routes.subscription import SNS_SERVICE, Subscription, Topic
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.resource_policies import principals_of, statements_on
-from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError
+from claim_check_cdk.rules.template import PLACEHOLDER, Resource, Templates, UnknownValueError, parse_json
 
+_BUS: Final = "AWS::Events::EventBus"
 _RULE: Final = "AWS::Events::Rule"
 _TOPIC: Final = "AWS::SNS::Topic"
 _REGIONAL_SNS: Final = re.compile(r"sns\..+\.amazonaws\.com")
@@ -111,26 +115,81 @@ def check_topic_is_not_bypassed(
     The check runs at synthesis, when all subscriptions are known. It's skipped if the callback ``unless`` returns True.
     """
 
-    def problems() -> Iterator[str]:
+    def check(templates: Templates) -> list[Finding]:
         subscriptions = [child for child in pipeline.node.children if isinstance(child, Subscription)]
         if not subscriptions or unless():
-            return
+            return []
         node = getattr(publisher, "node", None)
         name = f"'{node.path}'" if node else f"A publisher ({type(publisher).__name__})"
         for subscription in subscriptions:
-            if others := _other_subscribers(subscription, lookups=True):
-                is_certain = others == _other_subscribers(subscription, lookups=False)
-                yield (
+            pipelines = _other_pipelines(subscription, lookups=True)
+            if others := [*pipelines, *_plain_subscribers(templates, subscription)]:
+                is_certain = pipelines == _other_pipelines(subscription, lookups=False)
+                report(
+                    pipeline,
+                    "bypassed-topic",
                     f"{name} publishes to this pipeline's queue, so its events don't reach the other subscribers of "
                     f"'{subscription.topic.node.path}': {', '.join(others)}. Fix: pass topic= where you set up that "
                     "publisher, which for an outbox is add_destination(). If its events are for this pipeline only, "
-                    f"acknowledge this finding.{'' if is_certain else env_advice(subscription.topic.stack)}"
+                    f"acknowledge this finding.{'' if is_certain else env_advice(subscription.topic.stack)}",
                 )
+        return []
 
-    report_at_synth(pipeline, "bypassed-topic", problems)
+    check_final_template(pipeline, check)
 
 
-def _other_subscribers(subscription: Subscription, *, lookups: bool) -> list[str]:
+def _plain_subscribers(templates: Templates, subscription: Subscription) -> Iterator[str]:
+    """Name the subscriptions or rules that get the events of a subscription's topic, and that no pipeline created."""
+    own = next(filter(None, map(templates.resource_of, _routes_of(subscription))), None)
+    if own is None:
+        return
+    topic = templates.resource_of(subscription.topic)
+    if topic is not None and topic.raw("Subscription"):
+        yield "those in its Subscription property"
+    for other in templates.of_type(own.type):
+        is_route = other is not own and _source_of(other) == _source_of(own) and _may_get_our_events(other)
+        if is_route and not any(isinstance(scope, Subscription) for scope in other.construct.node.scopes):
+            yield f"'{other.construct.node.path.removesuffix('/Resource')}'"
+
+
+def _routes_of(subscription: Subscription) -> list[IConstruct]:
+    return [one for one in subscription.node.find_all() if isinstance(one, sns.CfnSubscription | events.CfnRule)]
+
+
+def _source_of(route: Resource) -> tuple[str, ...]:
+    """Identify a subscription's topic or a rule's bus, whether it's given by name or ARN, in any stack."""
+    source = route.raw("EventBusName" if route.type == _RULE else "TopicArn") or "default"
+    if created := route.templates.referenced(source, _TOPIC, _BUS):
+        return (created.reference(),)
+    spelled = route.template.app_wide(source)
+    return (
+        (spelled.rpartition("event-bus/")[2], route.template.stack.environment) if route.type == _RULE else (spelled,)
+    )
+
+
+def _may_get_our_events(route: Resource) -> bool:
+    """Return False for a rule that has no targets, runs on a schedule, or lists only other sources of events."""
+    if route.type != _RULE:
+        return True
+    pattern = parse_json(route.raw("EventPattern"))
+    if not pattern or not route.raw("Targets"):
+        return False
+    match pattern:
+        case {"source": list(sources)}:
+            return any(_may_match(source, EVENT_SOURCE) for source in sources)
+    return True
+
+
+def _may_match(condition: object, value: str) -> bool:
+    match condition:
+        case str():
+            return condition == value or PLACEHOLDER.search(condition) is not None
+        case {"prefix": str(prefix)}:
+            return value.startswith(prefix)
+    return True
+
+
+def _other_pipelines(subscription: Subscription, *, lookups: bool) -> list[str]:
     return [
         f"'{other.node.path.rpartition('/')[0]}'"
         for other in subscription.node.root.node.find_all()

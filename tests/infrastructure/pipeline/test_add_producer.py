@@ -5,13 +5,24 @@ import json
 import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_events as events
+from aws_cdk import aws_events_targets as targets
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sns as sns
+from aws_cdk import aws_sns_subscriptions as subscriptions
+from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Template
 
 from claim_check.settings import ProducerSettings
-from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, Outbox, ProducerFunction, UploadApi
+from claim_check.spec.wire_format import EVENT_SOURCE
+from claim_check_cdk import (
+    ClaimCheckPipeline,
+    InvalidSettingsError,
+    Outbox,
+    PipelineDashboard,
+    ProducerFunction,
+    UploadApi,
+)
 from tests.support.templates import (
     errors_of,
     flags,
@@ -169,6 +180,19 @@ def test_an_imported_function_gets_the_grant_and_a_warning(stack):
     assert "sqs:SendMessage" in str(only(Template.from_stack(stack), "AWS::IAM::Policy"))
 
 
+def test_a_publisher_to_a_topic_is_named_after_the_topic_and_watched(stack):
+    topic = sns.Topic(stack, "Orders")
+    pipeline = ClaimCheckPipeline(stack, "Billing")
+    pipeline.subscribe(topic)
+    pipeline.add_producer(make_function(stack), topic=topic)
+    PipelineDashboard(stack, "Dashboard", pipeline=pipeline)
+    template = Template.from_stack(stack)
+    service = only(template, "AWS::Lambda::Function")["Environment"]["Variables"]["CLAIM_CHECK_SERVICE"]
+    assert service == "Stack/Orders-producer"
+    for kind in ("Alarm", "Dashboard"):
+        assert service in json.dumps(resources(template, f"AWS::CloudWatch::{kind}"))
+
+
 # --- Bypassing a topic ----------------------------------------------------------------------------------------------
 
 TO_THE_QUEUE = {
@@ -200,6 +224,45 @@ def test_a_direct_publish_grant_is_an_error_when_pipelines_in_two_stacks_share_a
     first.grant_publish(iam.AccountPrincipal("444455556666"))
     (error,) = errors_of(stack, "bypassed-topic")
     assert "'Other/Second'" in error
+
+
+TOPICS = {
+    "created": sns.Topic,
+    "imported": lambda stack, name: sns.Topic.from_topic_arn(stack, name, f"arn:aws:sns:eu-west-1:111122223333:{name}"),
+}
+
+
+@pytest.mark.parametrize("make_topic", TOPICS.values(), ids=TOPICS)
+@pytest.mark.parametrize("in_other_stack", [False, True])
+def test_bypassing_a_plain_queue_on_the_topic_is_an_error(stack, make_topic, in_other_stack):
+    pipeline = make_pipeline(stack)
+    topics = [make_topic(stack, name) for name in ("Orders", "Unrelated")]
+    pipeline.subscribe(topics[0])
+    pipeline.add_producer(make_function(stack, "Direct"))
+    pipeline.add_producer(make_function(stack, "Advised"), topic=topics[0])
+    home = make_stack("Other", app=stack.node.root) if in_other_stack else stack
+    for topic in topics:
+        topic.add_subscription(subscriptions.SqsSubscription(sqs.Queue(home, f"Of{topic.node.id}")))
+    (error,) = errors_of(stack, "bypassed-topic")
+    assert [name in error for name in ("Direct", "OfOrders", "OfUnrelated")] == [True, True, False]
+
+
+@pytest.mark.parametrize("is_default_bus", [False, True])
+def test_only_the_rules_that_could_get_an_event_count_as_bypassed(stack, is_default_bus):
+    bus = (
+        events.EventBus.from_event_bus_name(stack, "Bus", "default") if is_default_bus else events.EventBus(stack, "B")
+    )
+    pipeline = make_pipeline(stack)
+    pipeline.subscribe(bus)
+    pipeline.add_producer(make_function(stack))
+    target = targets.SqsQueue(sqs.Queue(stack, "Plain"))
+    sources = {"Ours": [EVENT_SOURCE], "OfS3": ["aws.s3"], "OfAws": events.Match.prefix("aws.")}
+    for name, source in sources.items():
+        pattern = events.EventPattern(source=source)
+        events.Rule(stack, name, event_bus=None if is_default_bus else bus, event_pattern=pattern, targets=[target])
+    events.Rule(stack, "Nightly", schedule=events.Schedule.cron(minute="0", hour="1"), targets=[target])
+    (error,) = errors_of(stack, "bypassed-topic")
+    assert ": 'Stack/Ours'. Fix" in error
 
 
 def test_no_warning_is_given_when_every_publisher_reaches_all_subscribers_of_the_topic(stack):
