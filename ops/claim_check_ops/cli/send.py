@@ -101,8 +101,8 @@ def send(
     bucket: Annotated[
         str | None,
         typer.Option(
-            help="Payload bucket. Together with --queue-url, it skips all lookups, so the pipeline's settings, such as "
-            'inline="never", do not apply.'
+            help="Payload bucket. Together with --queue-url, it skips all lookups, so the pipeline's settings do not "
+            "apply."
         ),
     ] = None,
     wait: Annotated[
@@ -134,6 +134,7 @@ def send(
 
     If those two variables, or --queue-url and --bucket, name the destination, all other settings come from your
     environment. To follow the pipeline's settings, set every variable of its `producer_environment()`.
+    Unless those settings are known to allow inline payloads, every file goes to S3.
 
     To correct a dead-lettered file, use `dlq replace`. Sending it as a new event would repeat whatever a partial load
     has already committed.

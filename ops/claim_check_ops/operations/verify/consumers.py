@@ -71,7 +71,8 @@ class ConsumerTest:
 
     def __init__(self, consumer: Consumer) -> None:
         self.settings = consumer.settings
-        self.publishing = producer_settings(discover(consumer.function.variables))
+        may_inline = ProducerSettings.to_environment(inline="auto")  # The payloads are only test data.
+        self.publishing = producer_settings(discover(may_inline | dict(consumer.function.variables)))
         self.name = self.settings.consumer
         self._inbox = inbox_table(self.settings.inbox_table)
         self._start = StartCheck(lambda: as_invoked(consumer.function))

@@ -84,8 +84,8 @@ def test_a_template_that_is_deployed_under_another_name_is_found(stacks):
 @pytest.mark.parametrize(
     "producer",
     [
-        variables(**PLACE, before_send_seconds=5),
-        variables(**PLACE, before_send_seconds=5, service="orders-producer"),
+        variables(**PLACE, inline="auto", before_send_seconds=5),
+        variables(**PLACE, inline="auto", before_send_seconds=5, service="orders-producer"),
         PRODUCER | variables(inline="auto", fair_queues=False),
     ],
 )
@@ -98,7 +98,7 @@ def test_a_producers_own_variables_apply_only_if_it_is_named(functions, producer
 @pytest.mark.parametrize("options", [{}, {"pipeline": "Shop/orders"}, {"queue_url": PLACE["queue_url"]}], ids=str)
 def test_a_workers_pipeline_is_followed_despite_a_producer_with_other_variables(functions, stacks, options):
     stacks.outputs["Shop"][WORKER_OUTPUT] = json.dumps(functions.pop("consumer"))
-    functions["producer"] = variables(**PLACE, before_send_seconds=5)
+    functions["producer"] = variables(**PLACE, inline="auto", before_send_seconds=5)
     assert looked_up(**options) == FOLLOWED
     assert looked_up(function="producer")[0] == looked_up(functions["producer"])[0] == "auto"
 
@@ -134,7 +134,8 @@ def test_a_function_with_the_producer_environment_needs_no_lookup(functions, sta
 
 
 def test_an_explicit_destination_takes_its_settings_from_the_environment():
-    assert (looked_up(CONSUMER)[0], looked_up(**PLACE)[0]) == ("auto", "auto")
+    assert (looked_up(CONSUMER)[0], looked_up(**PLACE)[0]) == ("never", "never")
+    assert looked_up(variables(inline="auto"), **PLACE)[0] == "auto"
     assert looked_up(PRODUCER, **PLACE) == FOLLOWED
 
 
@@ -146,10 +147,10 @@ def test_an_explicit_destination_takes_its_settings_from_the_environment():
         ("Shop/orders", "Throttling", "try again"),
     ],
 )
-def test_a_failed_lookup_warns_and_uses_the_defaults(functions, stacks, capsys, *, service, code, fix):
+def test_a_failed_lookup_warns_and_keeps_payloads_out_of_the_queue(functions, stacks, capsys, *, service, code, fix):
     functions["consumer"] |= variables(service=service)
     stacks.error = ClientError({"Error": {"Code": code}}, "DescribeStacks")
-    assert looked_up() == looked_up(**PLACE)
+    assert looked_up()[0] == "never"
     (warning,) = capsys.readouterr().err.splitlines()
     assert warning.startswith("Warning: The pipeline's inline")
     assert warning.endswith(f"{code}. Fix: {fix}")
