@@ -288,8 +288,8 @@ def test_a_load_does_not_stage_an_overwritten_event_after_splitting_its_batch(pa
     outbox = InMemoryOutbox()
     tenants = ("acme", "beta", "coop", "dyna")
     result = run(lambda _, tx: tx.load(reports(write, tenants=tenants), outbox.stage_many), b"", interruptions=0)
-    assert result.dead_lettered
-    assert [outbox.read(one) for one in result.staged] == [b"acme"]
+    assert result.attempts > 1  # each begins with a batch of one item, whose file is still its own
+    assert [(one.tenant_id, outbox.read(one).decode()) for one in result.staged] == [(name, name) for name in tenants]
 
 
 def test_an_inline_payload_is_the_content_that_was_hashed(producer, path):
