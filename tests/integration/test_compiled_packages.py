@@ -12,14 +12,13 @@ from tests.support.projects import SHARED_BUILDS, synthesize_project
 HANDLER = """
 import hashlib, os
 
-import anycrc.crc, chardet, isal.isal_zlib
+import anycrc.crc, isal.isal_zlib
 from claim_check import Table
 
 
 def handle(message, tx):
     sha256 = hashlib.sha256(message.read()).hexdigest()
-    chardet.detect("Zürich".encode())
-    files = [module.__file__ for module in (anycrc.crc, chardet, isal.isal_zlib)]
+    files = [module.__file__ for module in (anycrc.crc, isal.isal_zlib)]
     row = {"pk": sha256, "files": files, "handler": __file__}
     tx.put(Table(os.environ["INVOICES_TABLE"], partition_key="pk"), row)
 """
@@ -41,4 +40,4 @@ def test_a_function_imports_the_compiled_packages_from_its_asset(embedded_aws, t
 
     assert row["pk"]["S"] == hashlib.sha256(CONTENT).hexdigest()
     asset = Path(row["handler"]["S"]).parents[1]
-    assert [Path(file["S"]).is_relative_to(asset) for file in row["files"]["L"]] == [True] * 3
+    assert [Path(file["S"]).is_relative_to(asset) for file in row["files"]["L"]] == [True] * 2

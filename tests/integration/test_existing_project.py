@@ -65,7 +65,7 @@ def test_existing_uv_project_deploys_and_processes_images(embedded_aws, tmp_path
     deploy(embedded_aws, synthesize_project(project, tmp_path / "cdk.out"))
 
     [asset] = [folder for folder in (project / ".build" / "lambda").iterdir() if folder.is_dir()]
-    of_the_library = {"anycrc", "aws-lambda-powertools", "chardet", "isal", "jmespath", "typing-extensions"}
+    of_the_library = {"anycrc", "aws-lambda-powertools", "isal", "jmespath", "typing-extensions", "webencodings"}
     assert set(versions_in(asset)) == {"pillow", *of_the_library}
     files = {path.relative_to(project).as_posix() for path in project.rglob("*") if path.is_file()}
     assert {name for name in files if not name.startswith(".build/")} == {*PROJECT, "uv.lock"}

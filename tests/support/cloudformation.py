@@ -28,7 +28,7 @@ from claim_check_ops.local.target import bootstrap_qualifiers
 if TYPE_CHECKING:
     from mypy_boto3_cloudformation.type_defs import StackTypeDef
 
-_COMPILED: Final = ("anycrc", "isal")  # chardet works without its compiled modules
+_COMPILED: Final = ("anycrc", "isal")
 _POLL_SECONDS: Final = 0.05
 _BOOTSTRAP_VERSION: Final = "100"
 _ZIP_EPOCH: Final = (1980, 1, 1, 0, 0, 0)

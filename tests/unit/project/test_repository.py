@@ -141,4 +141,4 @@ def test_the_dev_lock_file_includes_every_runtime_pin() -> None:
 
 def test_the_lambda_lock_file_has_only_what_the_runtime_lacks() -> None:
     names = {line.partition("==")[0] for line in requirements(LOCKS[-1])}
-    assert names == {"anycrc", "aws-lambda-powertools", "chardet", "isal", "jmespath", "typing-extensions"}
+    assert names == {"anycrc", "aws-lambda-powertools", "isal", "jmespath", "typing-extensions", "webencodings"}
