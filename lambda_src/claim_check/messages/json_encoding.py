@@ -14,7 +14,7 @@ from itertools import chain
 from typing import Final
 
 from claim_check.errors import InvalidEvent
-from claim_check.messages.values import UnsupportedValue, check_unicode, not_finite, simplified
+from claim_check.messages.values import UnsupportedValue, check_unicode, not_finite, simplified, unordered_set
 
 _encoder: Final = partial(json.JSONEncoder, ensure_ascii=False, separators=(",", ":"), allow_nan=False)
 _ENCODER: Final = _encoder()
@@ -92,7 +92,7 @@ def _encoded(value: object) -> str:
             elements = [_encoded_at(index, element) for index, element in enumerate(value)]
             return f"[{','.join(elements)}]"
         case AbstractSet():
-            raise UnsupportedValue("is a set, whose order differs between processes", fix="use sorted()")
+            raise unordered_set(fix="use sorted()")
         case bytes() | bytearray():
             raise UnsupportedValue("is of type bytes", fix="decode it, use base64, or publish it as the payload")
     return _encoded(simplified(value, mode="json"))

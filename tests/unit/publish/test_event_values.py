@@ -3,8 +3,10 @@
 import dataclasses
 import enum
 import json
+from collections.abc import Sequence
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from typing import Annotated, Any
 from uuid import UUID
 
 import numpy as np
@@ -102,6 +104,95 @@ def test_an_unencodable_value_is_reported_with_its_path_and_type(value, problem)
         encoded({"lines": [{"price": value}]})
     assert f"cannot be encoded as JSON: lines[0].price {problem}" in str(caught.value)
     assert "4711" not in str(caught.value)
+
+
+TAGS = {"red", "green", "4711"}
+
+
+class Tagged(pydantic.BaseModel, frozen=True):
+    tags: frozenset[str] = frozenset(TAGS)
+
+
+class Tree(pydantic.BaseModel):
+    children: list["Tree"] = []
+    tags: set[str] = set()
+
+
+class Open(pydantic.BaseModel, extra="allow"):
+    pass
+
+
+class Computed(pydantic.BaseModel):
+    @pydantic.computed_field
+    @property
+    def tags(self) -> set[str]:
+        return TAGS
+
+
+@dataclasses.dataclass
+class TaggedRow:
+    tags: set[str]
+
+
+def model_with(annotation, value):
+    return pydantic.create_model("Order", metadata=annotation)(metadata=value)
+
+
+@pytest.mark.parametrize(
+    "annotation, value, path",
+    [
+        (set[str], TAGS, "metadata"),
+        (frozenset[int] | None, {1, 9}, "metadata"),
+        (Any, [TAGS], "metadata[0]"),
+        (dict, {"tags": TAGS}, "metadata.tags"),
+        (Sequence[set[str]], [TAGS], "metadata[0]"),
+        (tuple[int, Tagged], (1, Tagged()), "metadata[1].tags"),
+        (set[Tagged], {Tagged()}, "metadata[0].tags"),
+        (Tree, Tree(children=[Tree(tags=TAGS)]), "metadata.children[0].tags"),
+        (Open, Open(tags=TAGS), "metadata.tags"),
+        (Computed, Computed(), "metadata.tags"),
+        (Any, pydantic.dataclasses.dataclass(TaggedRow)(TAGS), "metadata.tags"),
+        (TaggedRow, TaggedRow(TAGS), "metadata.tags"),
+        (pydantic.RootModel[set[str]], TAGS, "metadata.root"),
+        (Annotated[set[str], pydantic.AfterValidator(set), pydantic.Field(min_length=1)], TAGS, "metadata"),
+    ],
+)
+def test_a_set_in_a_model_is_rejected_with_its_path(annotation, value, path):
+    with pytest.raises(InvalidEvent) as caught:
+        encoded({"order": model_with(annotation, value)})
+    assert f"order.{path} is a set" in str(caught.value)
+    assert "4711" not in str(caught.value)
+
+
+class SortedTags(pydantic.BaseModel):
+    tags: set[str] = TAGS
+    notes: Any = None
+
+    @pydantic.field_serializer("tags", when_used="json")
+    def in_order(self, tags):
+        return sorted(tags)
+
+
+class TagLine(Tagged):
+    @pydantic.model_serializer
+    def as_line(self):
+        return " ".join(sorted(self.tags))
+
+
+@pytest.mark.parametrize(
+    "annotation, value, written",
+    [
+        (set[str], set(), []),
+        (set[str], {"red"}, ["red"]),
+        (list[Annotated[set[str], pydantic.PlainSerializer(sorted)]], [TAGS], [sorted(TAGS)]),
+        (SortedTags, SortedTags(), {"tags": sorted(TAGS), "notes": None}),
+        (Any, SortedTags(), {"tags": sorted(TAGS), "notes": None}),
+        (Any, TagLine(), "4711 green red"),
+        (Annotated[set[str], pydantic.Field(exclude=True)], TAGS, None),
+    ],
+)
+def test_a_models_set_is_accepted_if_its_order_cannot_vary(annotation, value, written):
+    assert json.loads(encoded(model_with(annotation, value))).get("metadata") == written
 
 
 @pytest.mark.parametrize("field", ["message_id", "idempotency_key", "correlation_id", "group_id", "tenant_id"])
