@@ -2,6 +2,8 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
+from contextvars import copy_context
+from functools import partial
 from io import BytesIO
 from unittest.mock import Mock, create_autospec
 
@@ -10,7 +12,7 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from claim_check import AlreadyStaged, ClaimCheckError, Conflict, Event, RetryLater, Table
+from claim_check import AlreadyStaged, ClaimCheckError, Conflict, Event, Table
 from claim_check.sql import PostgresInbox
 from claim_check.testing import InMemoryOutbox, run_ingest
 from tests.support.harness import Fakes
@@ -72,16 +74,8 @@ def store(request):
     return DynamoDb() if request.param == "dynamodb" else Postgres(request.getfixturevalue("database"))
 
 
-def test_a_handler_succeeds_with_a_warning_when_it_only_stages_a_duplicate_event(store):
-    def handle(_, tx):
-        store.outbox.stage(event("shared"), tx)
-
-    assert store.deliver(handle) == store.warnings() == []
-    assert (store.deliver(handle), store.staged(), len(store.warnings())) == ([], ["shared"], 1)
-
-
-@pytest.mark.parametrize("other", ["write before", "write after", "event", "load before", "load after"])
-def test_a_message_is_dead_lettered_when_its_handler_stages_a_duplicate_event_and_writes_data(store, other):
+@pytest.mark.parametrize("other", ["nothing", "write before", "write after", "event", "load before", "load after"])
+def test_a_message_is_dead_lettered_when_its_handler_does_not_catch_a_duplicate_event(store, other):
     def load(tx):
         tx.load(["loaded"], lambda names, batch: store.write(batch, *names))
 
@@ -101,7 +95,7 @@ def test_a_message_is_dead_lettered_when_its_handler_stages_a_duplicate_event_an
     store.deliver(lambda _, tx: store.outbox.stage(event("shared"), tx))
     assert (store.deliver(handle), store.staged()) == (["AlreadyStaged"], ["shared"])
     assert store.rows() == (["loaded"] if other == "load before" else [])
-    assert "catch AlreadyStaged" in store.world.telemetry.events("error")[-1]
+    assert "catching AlreadyStaged" in store.world.telemetry.events("error")[-1]
 
 
 def test_handler_that_catches_the_duplicate_event_error_still_commits_its_other_writes(store):
@@ -132,7 +126,8 @@ def test_staging_an_event_twice_in_one_transaction_raises_an_error_that_the_hand
 
 def test_a_redelivery_succeeds_when_the_handler_restages_its_events_and_skips_its_write(store):
     def handle(_, tx):
-        store.outbox.stage(event("seen", event_type="Seen"), tx)
+        with suppress(AlreadyStaged):
+            store.outbox.stage(event("seen", event_type="Seen"), tx)
         with suppress(AlreadyStaged):
             store.outbox.stage(event("booked"), tx)
             store.write(tx, "booked")
@@ -147,7 +142,8 @@ def test_different_content_with_the_same_id_is_a_conflict(store, in_one_transact
     def handle(_, tx):
         store.write(tx, "lost")
         for _ in range(in_one_transaction + duplicate_first):
-            store.outbox.stage(event("shared"), tx)
+            with suppress(AlreadyStaged):
+                store.outbox.stage(event("shared"), tx)
         store.outbox.stage(event("shared", "other"), tx)
 
     if not in_one_transaction:
@@ -212,69 +208,6 @@ def announcing(store, *, catches=False):
     return announce
 
 
-def test_a_resumable_load_ignores_duplicate_events_when_its_other_queries_are_read_only(store):
-    def announce(names, tx):
-        if isinstance(store, Postgres):
-            tx.connection.execute("SELECT count(*) FROM booked")
-        announcing(store)(names, tx)
-
-    for names in ("b", [None, None, "b", "c"]):
-        assert store.deliver(lambda _, tx, names=names: tx.load(list(names), announce)) == []
-    assert store.staged() == ["b", "c"]
-
-
-def test_a_resumable_load_and_its_final_event_create_no_duplicate_outbox_events_when_rerun(store):
-    def handle(_, tx):
-        tx.load(list("aab"), announcing(store))
-        store.outbox.stage(event("done"), tx)
-
-    assert store.deliver(handle) == store.deliver(handle) == []
-    assert store.staged() == ["a", "b", "done"]
-
-
-@pytest.mark.medium(keep_every=5)
-@pytest.mark.parametrize("is_interrupted", [False, True])
-@pytest.mark.parametrize("other", ["earlier item", "later item", "earlier load", "later load", "afterward", "no ID"])
-def test_message_is_dead_lettered_if_a_load_stages_a_duplicate_event_and_writes_anything_else(
-    store, other, is_interrupted
-):
-    seen = set()
-
-    def apply(names, tx):
-        [name] = names
-        if is_interrupted and name not in seen:
-            seen.add(name)
-            raise RetryLater("before each item", seconds=1)
-        if name == "row":
-            store.write(tx, name)
-        elif name == "no ID":
-            store.outbox.stage(Event.json({}, event_type="Booked", tenant_id="t-1"), tx)
-        else:
-            store.outbox.stage(event(name), tx)
-
-    loads = {
-        "earlier item": [["row", "shared", "new"]],
-        "later item": [["shared", "new", "row"]],
-        "earlier load": [["row"], ["shared", "new"]],
-        "later load": [["shared", "new"], ["row"]],
-        "afterward": [["shared", "new", "last"]],
-        "no ID": [["shared", "new", "no ID"]],
-    }
-
-    def handle(_, tx):
-        for names in loads[other]:
-            tx.load(names, apply, size=1)
-        if other == "afterward":
-            store.write(tx, "row")
-
-    store.deliver(lambda _, tx: store.outbox.stage(event("shared"), tx))
-    store.world.send()
-    store.world.settle(lambda: store.world.consumer(handle, **store.options))
-    assert [code for _, code in store.world.dead_lettered()] == ["AlreadyStaged"]
-    assert store.rows() == (["row"] if other.startswith("earlier") else [])
-    assert set(store.staged()) <= {"shared", "new", "last"}
-
-
 def test_redriven_load_completes_only_if_the_handler_now_catches_the_duplicate_event_error(store):
     def redrive(*, catches):
         def handle(_, tx):
@@ -290,53 +223,12 @@ def test_redriven_load_completes_only_if_the_handler_now_catches_the_duplicate_e
     assert (redrive(catches=True), store.staged()) == (([], ["total"]), list("abc"))
 
 
-@pytest.mark.parametrize("change", ["catches one type", "no longer stages it"])
-def test_a_redriven_load_fails_again_unless_the_handler_catches_every_duplicate_event_error(store, change):
-    def redrive(*, is_changed):
-        def announce(names, tx):
-            for name in names:
-                if is_changed and change == "no longer stages it":
-                    continue
-                with suppress(AlreadyStaged) if is_changed and name == "a" else nullcontext():
-                    store.outbox.stage(event(name, event_type=name.upper()), tx)
-
-        def handle(_, tx):
-            tx.load(list("aabb"), announce)
-            store.write(tx, "total")
-
-        store.world.redrive()
-        store.world.settle(lambda: store.world.consumer(handle, max_attempts=1, **store.options))
-        return [code for _, code in store.world.dead_lettered()], store.rows()
-
-    store.world.send()
-    assert redrive(is_changed=False) == redrive(is_changed=True) == (["AlreadyStaged"], [])
-
-
-@pytest.mark.integration
-@pytest.mark.parametrize("statement", ["INSERT INTO claim_check.own VALUES (1)", "SELECT * FROM booking"])
-def test_a_duplicate_event_fails_a_load_even_if_the_other_sql_writes_are_hard_to_detect(database, statement):
-    store = Postgres(database)
-    database.execute(b"""
-        CREATE TABLE IF NOT EXISTS claim_check.own (id int);
-        CREATE OR REPLACE FUNCTION book() RETURNS int LANGUAGE sql AS 'INSERT INTO booked VALUES (1) RETURNING 1';
-        CREATE OR REPLACE VIEW booking AS SELECT book()
-    """)
-
-    def announce(names, tx):
-        announcing(store)(names, tx)
-        tx.connection.execute(statement)
-
-    store.deliver(lambda _, tx: store.outbox.stage(event("shared"), tx))
-    assert (store.deliver(lambda _, tx: tx.load(["shared"], announce)), store.rows()) == (["AlreadyStaged"], [])
-
-
 def test_a_duplicate_staged_from_a_handlers_thread_is_recognized(store):
     def handle(_, tx):
         with ThreadPoolExecutor(1) as pool:
             pool.submit(store.outbox.stage, event("shared"), tx).result()
 
-    assert store.deliver(handle) == store.deliver(handle) == []
-    assert store.staged() == ["shared"]
+    assert (store.deliver(handle), store.deliver(handle), store.staged()) == ([], ["AlreadyStaged"], ["shared"])
 
 
 def test_a_duplicate_in_a_separate_outbox_transaction_is_dead_lettered(store):
@@ -350,33 +242,25 @@ def test_a_duplicate_in_a_separate_outbox_transaction_is_dead_lettered(store):
 
 
 @pytest.mark.integration
-def test_an_event_staged_through_tx_connection_after_a_load_is_a_harmless_duplicate(database):
+@pytest.mark.parametrize("through", ["connection", "session", "thread of the handler"])
+def test_a_load_that_catches_a_duplicate_loses_no_other_event_however_it_stages(database, through):
     store = Postgres(database)
 
     def handle(_, tx):
-        tx.load(["a"], announcing(store))
-        store.outbox.stage(event("done"), tx.connection)
+        def announce(names, tx):
+            with Session(sa.create_engine("postgresql+psycopg://", creator=tx.join)) as session:
+                with suppress(AlreadyStaged):
+                    for name in sorted(names):
+                        stage(event(name), session if through == "session" else tx.connection)
+                session.commit()
 
-    assert store.deliver(handle) == store.deliver(handle) == []
-    assert store.staged() == ["a", "done"]
+        stage = store.outbox.stage
+        if through == "thread of the handler":
+            stage = partial(copy_context().run, stage)
+        tx.load("abcd", announce, size=4)
 
-
-@pytest.mark.integration
-@pytest.mark.parametrize("through", ["connection", "session"])
-@pytest.mark.parametrize("writes", [False, True])
-def test_duplicate_event_is_detected_when_staged_through_sqlalchemy_or_tx_connection(database, through, writes):
-    store = Postgres(database)
-
-    def handle(_, tx):
-        with Session(sa.create_engine("postgresql+psycopg://", creator=tx.join)) as session:
-            store.outbox.stage(event("shared"), session if through == "session" else tx.connection)
-            session.commit()
-        if writes:
-            store.write(tx, "row")
-
-    assert store.deliver(handle) == []
-    assert (store.deliver(handle), store.rows()) == ((["AlreadyStaged"], ["row"]) if writes else ([], []))
-    assert store.staged() == ["shared"]
+    stage_many(store, "b")
+    assert (store.deliver(handle), store.staged()) == ([], list("abcd"))
 
 
 @pytest.mark.integration
@@ -400,19 +284,17 @@ def test_staging_an_event_fails_when_another_transaction_stages_the_same_event_c
     assert (store.deliver(handle), store.staged(), store.rows()) == (["AlreadyStaged"], ["shared"], [])
 
 
-@pytest.mark.parametrize("writes", [False, True])
-def test_a_duplicate_outbox_event_fails_an_s3_ingest_handler_only_if_it_also_writes_to_a_table(writes):
+@pytest.mark.parametrize("catches", [False, True])
+def test_a_duplicate_outbox_event_fails_an_s3_ingest_handler_unless_it_is_caught(catches):
     outbox = InMemoryOutbox()
-    with outbox.transaction() as tx:
-        outbox.stage(event("shared"), tx)
 
     def put(_change, _stream, tx):
-        outbox.stage(event("shared"), tx)
-        if writes:
-            tx.put(ROWS, {"id": "a"})
+        for _ in range(2):
+            with suppress(AlreadyStaged) if catches else nullcontext():
+                outbox.stage(event("shared"), tx)
 
     result = run_ingest(put, lambda _change, _tx: None, ("a", b"1"))
-    assert (result.dead_lettered, result.writes) == ("AlreadyStaged" if writes else None, [])
+    assert (result.dead_lettered, len(result.staged)) == ((None, 1) if catches else ("AlreadyStaged", 0))
 
 
 # Several events in one call.
@@ -466,7 +348,7 @@ def test_a_repeat_of_all_events_was_staged_before(store):
     stage_many(store, "ab")
     with pytest.raises(AlreadyStaged):
         stage_many(store, "ba")
-    assert store.deliver(lambda _, tx: store.outbox.stage_many(map(event, "ab"), tx)) == []
+    assert store.deliver(lambda _, tx: store.outbox.stage_many(map(event, "ab"), tx)) == ["AlreadyStaged"]
     assert store.staged() == ["a", "b"]
 
 
@@ -493,7 +375,7 @@ def test_a_load_stages_each_new_event_once(store, writes):
     names = [f"e-{number:02}" for number in range(40)]
 
     def save(batch, tx):
-        with suppress(*[AlreadyStaged] * writes):
+        with suppress(AlreadyStaged):
             store.outbox.stage_many(map(event, batch), tx)
             for name in batch * writes:
                 store.write(tx, name)

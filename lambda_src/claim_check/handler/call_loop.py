@@ -4,7 +4,6 @@ A repeated call doesn't use up an attempt. The handler is called again in these 
 
 - The handler lost a race with another writer, or its transaction had a conflict.
 - The handler caught an outage and repeated the failed call, for the first time in this attempt.
-- The handler staged an outbox event that was already staged.
 - The payload's checksum didn't match, for the first time in this attempt.
 - The handler was aborted while it waited for memory, disk space, or a path.
 - Another message's handler may have deleted the file that this one downloaded.
@@ -13,14 +12,10 @@ A repeated call doesn't use up an attempt. The handler is called again in these 
 
 from __future__ import annotations
 
-import inspect
-import traceback
-from collections.abc import Callable, Hashable, Iterator, Mapping
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from claim_check.errors import AlreadyStaged, ChecksumMismatch, DeadlineExceeded, NoTurn, Unavailable
+from claim_check.errors import ChecksumMismatch, DeadlineExceeded, NoTurn, Unavailable
 from claim_check.handler.commit import (
     MAX_CALLS,
     CommitUnavailable,
@@ -40,7 +35,6 @@ if TYPE_CHECKING:
     from claim_check.runtime import Runtime
     from claim_check.sharing.permits import Permit
     from claim_check.sharing.turns import Turn
-    from claim_check.telemetry import Telemetry
 
 _LOSSES_BEFORE_TURN: Final = 3
 """A process has only one turn, so small groups of rivals, such as one order's events, are faster without it."""
@@ -75,12 +69,11 @@ class CallLoop:
     def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
         """Run ``call``, which opens the payload, calls the handler, and commits, until a repeat wouldn't help."""
         telemetry = self.runtime.telemetry
-        duplicates = DuplicateEvents(telemetry, self._log_fields)
         permit.paths.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
-        with own_log_keys(), watching_orms(effect_token), duplicates.watching():
+        with own_log_keys(), watching_orms(effect_token):
             try:
                 with self._deadline.excusing_timeout(self._excuse):
-                    result = self._call_until_done(call, permit, duplicates)
+                    result = self._call_until_done(call, permit)
             except DeadlineExceeded as error:
                 has_lost_time = self.turn.has_waited or self.turn.has_lost_much_time or self._losses_to_rivals > 0
                 if has_lost_time and self._deadline.remaining() <= 0 and not error.refunded:
@@ -96,7 +89,7 @@ class CallLoop:
         """Excuse a handler that's still running. It may hang every time, so a brief conflict isn't enough."""
         return NoTurn(_NO_TURN) if self.turn.has_lost_much_time else None
 
-    def _call_until_done(self, call: Callable[[], _Result], permit: Permit, duplicates: DuplicateEvents) -> _Result:
+    def _call_until_done(self, call: Callable[[], _Result], permit: Permit) -> _Result:
         telemetry = self.runtime.telemetry
         has_differed = False
         has_met_outage = False
@@ -112,10 +105,6 @@ class CallLoop:
                     raise error.error from None
                 else:
                     has_met_outage = True
-                continue
-            except StagedAgain as error:
-                if not duplicates.calls_again(error):
-                    raise
                 continue
             except ChecksumMismatch:  # the download may have been corrupted in transit
                 if has_differed:
@@ -189,79 +178,3 @@ class CallLoop:
         if self.turn.has_lost_much_time:
             raise NoTurn(_NO_TURN) from None
         raise race.error from None
-
-
-# --- Outbox events that were staged before --------------------------------------------------------------------------
-
-_WARNING: Final = "an event of type {} is already in the outbox, so it is not sent again"
-
-
-class StagedAgain(AlreadyStaged):
-    """An `AlreadyStaged` error raised in a handler's own transaction, before anything in it is committed."""
-
-    event_type: str
-    place: Hashable
-    """The call site that staged the event. See `DuplicateEvents.place_of`."""
-
-
-class DuplicateEvents:
-    """Decides what happens when a handler stages an event that is already in the outbox, during one attempt.
-
-    ``outbox.stage`` raises `AlreadyStaged`, so that the handler can leave out the writes that belong to that event. If
-    the handler doesn't catch the error, it's called again, and ``stage`` then returns without adding the event. If that
-    call makes any other writes, the message is dead-lettered: committing them could apply them twice, and dropping them
-    could lose them. For loads, see `loads.staged_only`.
-
-    Attributes:
-        transaction: The transaction most recently passed to the handler, or to a load's ``apply`` function.
-        has_loaded_nothing: Whether ``tx.load`` has committed batches in this attempt, and none had any writes. If so,
-            the load may still skip duplicate events when the handler is called again.
-    """
-
-    def __init__(self, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]) -> None:
-        self._telemetry = telemetry
-        self._log_fields = log_fields
-        self.transaction: object = None
-        self.has_loaded_nothing = False
-        self._uncaught: set[Hashable] = set()
-
-    @contextmanager
-    def watching(self) -> Iterator[None]:
-        token = current_duplicates.set(self)
-        try:
-            yield
-        finally:
-            current_duplicates.reset(token)
-
-    @staticmethod
-    def place_of(event_type: str) -> Hashable:
-        """Identify the code that is staging an event, by the event type and the application's stack frames.
-
-        After an uncaught `AlreadyStaged`, the handler is called again, and duplicates from the same call site are
-        skipped. If duplicates were tracked by event instead, a loop that stages 100 duplicates would need 100 extra
-        handler calls.
-        """
-        frames = traceback.walk_stack(inspect.currentframe())
-        lines = [
-            (frame.f_code, line)
-            for frame, line in frames
-            if not frame.f_globals.get("__name__", "").startswith("claim_check.")
-        ]
-        return (event_type, *lines)
-
-    def is_uncaught(self, event_type: str) -> bool:
-        """Whether the handler has already failed to catch `AlreadyStaged` for this event type at this call site."""
-        return bool(self._uncaught) and self.place_of(event_type) in self._uncaught
-
-    def calls_again(self, duplicate: StagedAgain) -> bool:
-        """Record the call site of a duplicate event, and return whether it's new, so that another call would help."""
-        if duplicate.place in self._uncaught:
-            return False
-        self._uncaught.add(duplicate.place)
-        self._telemetry.count(duplicate.code)
-        text = _WARNING.format(duplicate.event_type)
-        self._telemetry.log("warning", text, errorCode=duplicate.code, **self._log_fields)
-        return True
-
-
-current_duplicates: Final[ContextVar[DuplicateEvents | None]] = ContextVar("duplicates of an attempt", default=None)

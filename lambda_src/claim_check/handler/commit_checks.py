@@ -10,19 +10,13 @@ import os
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, Final, NoReturn
+from typing import Final, NoReturn
 
-from claim_check.errors import AlreadyStaged, CommitFailed, InvalidSetting, Unavailable
+from claim_check.errors import CommitFailed, InvalidSetting, Unavailable
 from claim_check.handler.commit import LostRace
 
 _REFUSAL: Final = "_first_refusal"
 
-_WITH_OTHER_WRITES: Final = (
-    "{} was staged before, and the handler also writes or loads, which could be applied twice. "
-    "Fix: catch AlreadyStaged around outbox.stage(). Put the writes that belong to the event after stage() in the try "
-    "block, and those that must be committed in any case outside of it. A write that must never repeat also needs a "
-    "row of your own: see docs/guides/outbox.md#if-the-event-was-staged-before"
-)
 _CAUGHT_OUTAGE: Final = (
     "{} failed during an outage, and the error was caught, so nothing was committed. "
     "Fix: catch only the errors that you expect"
@@ -131,26 +125,10 @@ def outages_of(transaction: object) -> Outages:
     return outages
 
 
-def check_commit(transaction: Any, *, has_loaded: bool = False) -> None:
-    """Raise if a handler's transaction isn't safe to commit.
-
-    That's the case if the handler swallowed a refusal, an outage, or a denial. It's also the case if the handler staged
-    an event that was already in the outbox, didn't catch `AlreadyStaged`, and wrote data that could be applied twice.
-    """
+def check_commit(transaction: object) -> None:
+    """Raise if a handler's transaction isn't safe to commit, because it swallowed a refusal, an outage, or a denial."""
     check_refusals(transaction)
     outages_of(transaction).check()
-    event_type = min(transaction._uncaught_duplicates, default=None)  # noqa: SLF001 - private to hide it from handlers
-    if event_type is not None and (has_loaded or transaction._has_writes()):  # noqa: SLF001 - private to hide it from handlers
-        raise duplicate_with_other_writes(event_type)
-
-
-def duplicate_with_other_writes(event_type: str | None) -> AlreadyStaged:
-    """Build the error for a handler that stages a duplicate event, doesn't catch the error, and makes other writes.
-
-    ``event_type`` is None if the duplicate was skipped in an earlier batch of a load.
-    """
-    event = "an event of the load" if event_type is None else f"an event of type {event_type}"
-    return AlreadyStaged(_WITH_OTHER_WRITES.format(event))
 
 
 def check_process(owner: int) -> None:

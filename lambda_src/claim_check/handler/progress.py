@@ -66,7 +66,6 @@ class Progress:
             they reached. The first ``tx.load`` call sets it.
         place: A label for the items being processed, such as ``item 7``, for use in error reports.
         failure: The error that ended a load. The call fails even if the handler catches it.
-        has_only_staged: Whether the committed items wrote nothing except outbox events with explicit IDs.
     """
 
     start: Position
@@ -82,7 +81,6 @@ class Progress:
     finish_loads: Callable[[Exception | None], Position] | None = field(default=None, init=False)
     place: str | None = field(default=None, init=False)
     failure: Exception | None = field(default=None, init=False)
-    has_only_staged: bool = field(default=False, init=False)
 
     def __post_init__(self) -> None:
         self.committed = self.start

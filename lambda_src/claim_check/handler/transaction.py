@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from claim_check.errors import AlreadyStaged, InvalidSetting, PermanentError
-from claim_check.handler.call_loop import DuplicateEvents, current_duplicates
-from claim_check.handler.commit_checks import check_commit, outages_of
+from claim_check.handler.commit_checks import check_commit, current_transaction, outages_of
 from claim_check.handler.frameworks.decorators import check_write
 
 if TYPE_CHECKING:
@@ -35,16 +34,16 @@ class HandlerCall:
 
     Attributes:
         is_rerun: Whether an operator reopened the event after it was completed.
-        duplicates: The attempt's `current_duplicates`, which a thread that the handler starts may not see.
         transaction: The handler's own transaction.
+        attached: The transaction that is being written to: the handler's own, or that of a load's batch.
     """
 
     def __init__(self, turn: Turn, new_progress: Callable[[], Progress], *, is_resumed: bool, is_rerun: bool) -> None:
         self.turn = turn
         self.is_rerun = is_rerun
-        self.duplicates = current_duplicates.get()
         self.message: object = None
         self.transaction: object = None
+        self.attached: object = None
         self._new_progress = new_progress
         self._is_resumed = is_resumed
         self._progress: Progress | None = None
@@ -76,17 +75,14 @@ class HandlerCall:
             if isinstance(error, PermanentError):  # the handler may have mistaken an outage for a bad row
                 outages_of(transaction).check()
             raise
-        has_loaded = False
-        if (progress := self._progress) is not None:
-            progress.finish(None)
-            has_loaded = progress.committed.loops > 0 and not progress.has_only_staged
-        check_commit(transaction, has_loaded=has_loaded)
+        if self._progress is not None:
+            self._progress.finish(None)
+        check_commit(transaction)
 
     def attach(self, transaction: BaseTransaction) -> None:
         """Make ``transaction`` the one that the handler is currently writing to."""
         transaction._call = self  # noqa: SLF001 - private to hide it from handlers
-        if self.duplicates is not None:
-            self.duplicates.transaction = transaction
+        self.attached = transaction
 
 
 class BaseTransaction(ABC):
@@ -106,12 +102,6 @@ class BaseTransaction(ABC):
 
     _has_done_work = False
     """Whether the outbox has raised `AlreadyStaged` in this transaction."""
-
-    _uncaught_duplicates: frozenset[str] = frozenset()
-    """The types of the duplicate events that ``stage`` skipped instead of raising `AlreadyStaged`."""
-
-    _has_event_without_id = False
-    """Whether an event was staged with a generated ID, so that a repeat wouldn't be recognized as a duplicate."""
 
     _staged_together: Sequence[Sequence[str | None]] = ()
     """See `note_staged_together`."""
@@ -141,7 +131,7 @@ class BaseTransaction(ABC):
         ``apply`` returns. After an interruption, your handler runs again and the load resumes after the last committed
         item. A batch that fails, is too large, or writes the same key twice is split and retried, so ``apply`` may see
         an item more than once. So is a batch whose loop ends early, or in which a caught error may have undone several
-        items. ``apply`` must therefore not remember what it has written.
+        items. ``apply`` must therefore not remember what it has written, or keep a total in a variable.
 
         Several loads in one handler share a position, so run them one after another, never nested or in parallel.
 
@@ -164,7 +154,7 @@ class BaseTransaction(ABC):
 
         Raises:
             InvalidSetting: The handler wrote or locked something before the load, or the items differ from an earlier
-                attempt's, or ``apply`` keeps a running total in a variable.
+                attempt's.
             CommitFailed: ``apply`` writes less when it's called again with the same batch.
             Exception: Whatever ``apply`` raises for a batch of one item. The attempt fails even if you catch it,
                 although you can raise an error of your own instead.
@@ -222,21 +212,6 @@ class BaseTransaction(ABC):
         Otherwise, return None.
         """
 
-    @abstractmethod
-    def _has_writes(self) -> bool:
-        """Whether a commit would change anything."""
-
-    @abstractmethod
-    def _writes_outside_outbox(self) -> bool:
-        """Whether a commit would change anything other than the outbox's tables."""
-
-    def _writes_more_than_events(self) -> bool:
-        """Whether a commit would write anything other than outbox events with explicit IDs.
-
-        The outbox recognizes such events as duplicates, so they are the only writes that are safe to repeat.
-        """
-        return self._has_event_without_id or self._writes_outside_outbox()
-
     def _check_flushed(self) -> None:  # noqa: B027 - only the PostgreSQL transaction overrides it
         """Raise if a library, such as an ORM, is holding writes that it hasn't flushed to this transaction."""
 
@@ -263,12 +238,11 @@ def repeats_completed_work(transaction: object) -> bool:
     return call is not None and call.is_rerun
 
 
-def duplicates_of(transaction: object) -> DuplicateEvents | None:
-    """Return the attempt's `DuplicateEvents` if this is a handler's transaction, and otherwise None."""
-    if not isinstance(transaction, BaseTransaction) or transaction._is_standalone:  # noqa: SLF001 - same module
-        return None
-    call = transaction._call  # noqa: SLF001 - same module
-    return current_duplicates.get() if call is None else call.duplicates
+def attached_transaction() -> object:
+    """Return the transaction that the running handler is writing to, even in a thread that an earlier batch started."""
+    transaction = current_transaction()
+    call = transaction._call if isinstance(transaction, BaseTransaction) else None  # noqa: SLF001 - same module
+    return transaction if call is None else call.attached
 
 
 def note_standalone(transaction: object) -> None:
@@ -290,16 +264,6 @@ def note_staged_together(transaction: object, keys: Sequence[str | None]) -> Non
 
 def staged_together(transaction: object) -> Sequence[Sequence[str | None]]:
     return getattr(transaction, "_staged_together", ())
-
-
-def note_uncaught_duplicate(transaction: object, event_type: str) -> None:
-    if isinstance(transaction, BaseTransaction):
-        transaction._uncaught_duplicates |= {event_type}  # noqa: SLF001 - same module
-
-
-def note_event_without_id(transaction: object) -> None:
-    if isinstance(transaction, BaseTransaction):
-        transaction._has_event_without_id = True  # noqa: SLF001 - same module
 
 
 def note_done_work(transaction: object) -> None:

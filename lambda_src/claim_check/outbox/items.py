@@ -20,7 +20,6 @@ from typing import Any, Final
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
 from claim_check.errors import CommitFailed, OutboxFull, Unavailable
-from claim_check.handler.transaction import duplicates_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.outbox.rows import OutboxRow, ended_transaction, refused_type, staged_before
 from claim_check.runtime import Deadline, Retry, Runtime
@@ -110,10 +109,8 @@ class OutboxItems(ABC):
         return False
 
     def stage(self, row: OutboxRow, tx: Transaction) -> None:
-        if duplicates_of(tx) is not None:
+        if not tx._is_standalone:  # noqa: SLF001 - hidden from handlers
             self._reject_if_pending(row, tx)
-            keys = (row.key, row.group_key)
-            tx._outbox_items |= {(self.name, (PARTITION_KEY, key)) for key in keys}  # noqa: SLF001 - hidden from handlers
         # List the row in its group first: an entry without a row is harmless, but an unlisted row is never sent.
         if row.group_key is not None:
             full = OutboxFull(

@@ -101,6 +101,11 @@ def is_of_load(position: _Position) -> bool:
     return bool(position.digest) and not position.digest.startswith(LOOP_MARK)
 
 
+def current_digest(stored: str) -> str:
+    """Return a load's digest without the suffix, from ``+`` on, in which 0.22 and earlier noted its outbox events."""
+    return stored.partition("+")[0]
+
+
 # --- Ledger and checkpoints -----------------------------------------------------------------------------------------
 
 _FORMER_LEDGER_RUN: Final = frozenset({"after", "started_at", "finished_at"})

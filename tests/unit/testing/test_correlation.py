@@ -1,6 +1,7 @@
 """An event that a handler stages inherits the message's correlation ID."""
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 
@@ -49,7 +50,8 @@ def test_in_postgresql_new_events_inherit_the_id_and_old_ones_stay_duplicates(da
     outbox = InMemoryOutbox(database=url)
 
     def handle(message, tx):
-        outbox.stage_many([billed(f"{message.event_type}-{number}") for number in (1, 2)], tx)
+        with suppress(AlreadyStaged):
+            outbox.stage_many([billed(f"{message.event_type}-{number}") for number in (1, 2)], tx)
 
     for event_type, correlation_id in (("Old", None), ("Old", "order-1"), ("New", "order-2")):
         assert run(handle, event_type=event_type, correlation_id=correlation_id, database=url).dead_letters == {}

@@ -1,8 +1,9 @@
 """Publish the text of a scan to the next pipeline."""
 
+from contextlib import suppress
 from functools import cache
 
-from claim_check import Event, Message, Transaction
+from claim_check import AlreadyStaged, Event, Message, Transaction
 from claim_check.outbox import Outbox
 
 
@@ -21,4 +22,5 @@ def handle(message: Message, tx: Transaction) -> None:
         idempotency_key=message.idempotency_key,  # so that erasing the scan erases its text
         payload=text,
     )
-    outbox().stage(event, tx)
+    with suppress(AlreadyStaged):
+        outbox().stage(event, tx)

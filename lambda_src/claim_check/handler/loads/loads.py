@@ -32,21 +32,13 @@ from claim_check.handler.commit import (
     errors_of_consistent_reads,
     is_interruption,
 )
-from claim_check.handler.commit_checks import check_commit, duplicate_with_other_writes
+from claim_check.handler.commit_checks import check_commit
 from claim_check.handler.frameworks.orms import watching_batch
 from claim_check.handler.loads.items import Batch, BatchSize, ItemSource, are_lines_of_payload, carries_data
 from claim_check.handler.loads.kept_state import Call, KeptState
-from claim_check.handler.loads.staged_only import (
-    NOTHING_WRITTEN,
-    StagedOnly,
-    has_duplicate,
-    state_after,
-    state_after_trial,
-    with_state,
-    without_state,
-)
 from claim_check.handler.progress import SKIP_FIX, START_OVER
 from claim_check.inbox.rows import Position
+from claim_check.spec.stored_formats import current_digest
 
 if TYPE_CHECKING:
     from claim_check.handler.transaction import BaseTransaction, HandlerCall
@@ -121,25 +113,19 @@ class _Digest(NamedTuple):
             be in January or February.
         file: A hash of the payload that the last committed item came from.
         formats: A hash of the formats passed to ``message.rows()``. It's omitted if there were none.
-        staged_only: Set if the load has written only outbox events so far. Such a load may skip duplicate events,
-            because it has no other writes that could be applied twice. In the digest string, this value is appended to
-            ``formats``, instead of being a fifth part.
     """
 
     items: str
     resolutions: str = ""
     file: str = ""
     formats: str = ""
-    staged_only: StagedOnly | None = None
 
     @classmethod
     def parse(cls, stored: str) -> _Digest:
-        items, resolutions, file, formats = [*stored.split("."), "", "", ""][:4]
-        return cls(items, resolutions, file, *without_state(formats))
+        return cls(*current_digest(stored).split(".")[: len(cls._fields)])
 
     def __str__(self) -> str:
-        parts = [self.items, self.resolutions, self.file, with_state(self.formats, self.staged_only)]
-        return ".".join(parts).removesuffix(".")
+        return ".".join(self).removesuffix(".")
 
 
 class Loads:
@@ -147,7 +133,6 @@ class Loads:
 
     def __init__(self, call: HandlerCall, transaction: BaseTransaction) -> None:
         self._progress = progress = call.progress
-        self._duplicates = call.duplicates
         self._turn = call.turn
         self._runtime = progress.calls.runtime
         self._handlers_transaction = transaction
@@ -159,7 +144,6 @@ class Loads:
         self._items = 0
         self._items_before = 0
         """The number of items in the loads before the current one."""
-        self._staged_only = _staged_only_at_start(call)
         self._slowest_seconds = 0.0
         self._split_pairs = 0
         self._running = threading.Lock()
@@ -172,13 +156,8 @@ class Loads:
 
     def _finish(self, error: Exception | None) -> Position:
         """Check the state that the handler left its loads in, and return their position, including skipped items."""
-        progress = self._progress
-        progress.has_only_staged = self._staged_only is not None
         if self._running.locked():
-            progress.failure = error or InvalidSetting(_STILL_RUNNING)
-        has_returned = error is None and progress.failure is None
-        if has_returned and has_duplicate(self._staged_only) and self._handlers_transaction._writes_more_than_events():  # noqa: SLF001 - private to hide it from handlers
-            progress.failure = duplicate_with_other_writes(None)
+            self._progress.failure = error or InvalidSetting(_STILL_RUNNING)
         return Position(self._loads, self._items)
 
     def run(self, items: Iterable[Any], apply: Callable[..., object], size: int | None) -> int:
@@ -217,7 +196,7 @@ class Loads:
         self._loads += 1
         self._items_before = self._items
         self._digest.update(_NEXT_LOAD)
-        self._skip_committed(source, synchronous(apply), size, are_lines=are_lines_of_payload(items))
+        self._skip_committed(source, size, are_lines=are_lines_of_payload(items))
         apply = synchronous(apply)
         while self._apply_next(source, apply, batch_size, state):
             pass
@@ -225,9 +204,7 @@ class Loads:
         progress.calls.take_turn()  # the handler's own, after the batches have taken theirs
         return self._items - self._items_before
 
-    def _skip_committed(
-        self, source: ItemSource, apply: Callable[..., object], size: int | None, *, are_lines: bool
-    ) -> None:
+    def _skip_committed(self, source: ItemSource, size: int | None, *, are_lines: bool) -> None:
         """Skip the items that earlier attempts committed, and then check that they match the stored digest."""
         start = self._progress.start
         if self._loads > start.loops:
@@ -238,11 +215,10 @@ class Loads:
         is_last = self._loads == start.loops
         most = start.items if is_last else start.items + 1  # an extra item reveals that a finished load has grown
         # With any other size, a load that reuses its items would advance by one item per retry instead of failing.
-        only_hashed = size == 1 and not is_other_file and not has_duplicate(self._staged_only)
+        only_hashed = size == 1 and not is_other_file
         while self._items < most and (batch := self._take(source, most - self._items, only_hashed=only_hashed)):
             if is_other_file and not (are_lines or batch.lines or all(map(carries_data, batch.items))):
                 raise self._rejection(_WITHOUT_DATA)
-            self._forget_duplicates_now_caught(batch, apply)
             self._count(batch)
             self._progress.deadline.check()
         found = self._digest_after(Batch())
@@ -254,21 +230,6 @@ class Loads:
             if found.formats != committed.formats:
                 self._progress.place = None
                 raise InvalidSetting(_OTHER_FORMAT.format(start.items))
-
-    def _forget_duplicates_now_caught(self, skipped: Batch, apply: Callable[..., object]) -> None:
-        """Call ``apply`` on each ``skipped`` item without committing, and forget the duplicates that it now catches.
-
-        While a duplicate is recorded, the load may write nothing but outbox events. This lifts that for a fixed
-        handler.
-        """
-        if self._staged_only is None or not self._progress.has_failed_before:
-            return
-        indexes = {duplicate.item_index for duplicate in self._staged_only.duplicates}
-        for index, item in enumerate(skipped.items, start=self._items):
-            if index in indexes:
-                with self._progress.transaction() as trial:
-                    self._handlers_transaction._apply_batch(trial, apply, [item])  # noqa: SLF001 - private to hide it from handlers
-                self._staged_only = state_after_trial(self._staged_only, trial, index)
 
     def _rejection(self, text: str) -> InvalidPayload:
         self._progress.place = None
@@ -387,15 +348,11 @@ class Loads:
             if len(batch) > 1 and (call.is_cut_short or transaction._may_lack_items()):  # noqa: SLF001 - private to hide it from handlers
                 raise _MayLackItems
             seconds = batch.seconds + self._runtime.monotonic() - began
-            staged_only = state_after(self._staged_only, transaction, first_index=self._items, items=len(batch))
             writes = transaction.end()
-            check_commit(self._handlers_transaction, has_loaded=True)
-            refused = progress.commit(writes, self._position_after(batch, staged_only))
+            check_commit(self._handlers_transaction)
+            refused = progress.commit(writes, self._position_after(batch))
             if refused is not None:
                 raise error_of_refusal(transaction, refused)
-        self._staged_only = staged_only
-        if self._duplicates is not None:
-            self._duplicates.has_loaded_nothing = staged_only == NOTHING_WRITTEN
         self._count(batch)
         size.grow(len(batch), seconds=seconds, capacity=transaction._capacity(len(batch)))  # noqa: SLF001 - private to hide it from handlers
 
@@ -403,9 +360,8 @@ class Loads:
         if done := self._handlers_transaction._end_reads():  # noqa: SLF001 - private to hide it from handlers
             raise InvalidSetting(text.format(done))
 
-    def _position_after(self, batch: Batch, staged_only: StagedOnly | None) -> Position:
-        digest = self._digest_after(batch)._replace(staged_only=staged_only)
-        return Position(self._loads, self._items + len(batch), str(digest))
+    def _position_after(self, batch: Batch) -> Position:
+        return Position(self._loads, self._items + len(batch), str(self._digest_after(batch)))
 
     def _digest_after(self, batch: Batch) -> _Digest:
         items = self._digest.copy()
@@ -423,13 +379,6 @@ class Loads:
         if line is not None and count == 1:
             place += f" (line {line})"
         return place if self._loads == 1 else f"load {self._loads}, {place}"
-
-
-def _staged_only_at_start(call: HandlerCall) -> StagedOnly | None:
-    start = call.progress.start
-    if not start.loops or (call.duplicates is not None and call.duplicates.has_loaded_nothing):
-        return NOTHING_WRITTEN
-    return _Digest.parse(start.digest).staged_only
 
 
 def _short_hash(text: str) -> str:

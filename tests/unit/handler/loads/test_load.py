@@ -21,16 +21,13 @@ from claim_check import (
     InvalidSetting,
     PermanentError,
     RetryLater,
-    Table,
     Transaction,
     Unavailable,
 )
 from claim_check.inbox import Position
-from claim_check.outbox.items import PARTITION_KEY
 from claim_check.runtime import Deadline, Runtime
 from claim_check.states.event_state import state_of
 from claim_check.testing import InMemoryOutbox, run
-from claim_check.testing.outbox import OUTBOX_TABLE
 from tests.support.harness import BUCKET, Fakes
 from tests.support.loads import load_as_loop
 from tests.support.number_loads import ROWS, TOTALS, assert_loaded, failing_at, interrupt, loader, save, slow
@@ -656,21 +653,6 @@ def test_a_resumed_load_stops_at_an_item_whose_event_is_already_staged(commits):
     assert (world.row(sent).last_code, world.row(sent).position.items) == ("AlreadyStaged", 2)
     assert [write.key["id"] for write in outbox.writes if write.table == "totals"] == ["a", "b"]
     assert len(outbox.staged) == 2
-
-
-def test_a_load_that_also_writes_to_the_outboxs_table_stops_at_an_event_that_is_already_staged():
-    outbox = InMemoryOutbox()
-    world = Fakes()
-    world.table.applied = outbox.writes
-    sent = world.send()
-
-    def book(orders, tx):
-        for order in orders:
-            outbox.stage(Event.json({}, event_type="Booked", tenant_id="t-1", message_id=order), tx)
-            tx.update(Table(OUTBOX_TABLE, PARTITION_KEY), {PARTITION_KEY: order}, "ADD n :one", values={":one": 1})
-
-    world.settle(lambda: world.consumer(lambda _, tx: tx.load(["a", "a"], book, size=1)))
-    assert (world.row(sent).last_code, world.row(sent).position.items) == ("AlreadyStaged", 1)
 
 
 def test_a_load_writes_every_new_item_even_when_its_callback_ignores_duplicate_event_errors():
