@@ -16,32 +16,21 @@ _PREFIX: Final = "claim-check:"
 _NAMES: Final = ("build-dir", "database-secret", "environment", "environments", "local", "runbook")
 
 _COMPATIBILITY: Final = "claim-check:compatibility"
-_ALWAYS_ON: Final = {
-    "claim-check:extended-alarms": "remove it. The next deployment adds alarms",
-    "claim-check:one-message": "remove it, and pass batch_size=10 to each pipeline or ingest to keep its threads",
-    "claim-check:quiet-alarms": "remove it. The next deployment changes when some alarms fire",
-    "claim-check:strict-template": "remove it, and correct or acknowledge each finding that then fails synthesis",
-}
-"""Retired feature flags, each with the fix for an app that turns it off."""
 
 _checked_scopes: Final = WeakSet[IConstruct]()
 _checked_stacks: Final = WeakSet[Stack]()
 
 
-def refuse_retired_context(scope: IConstruct) -> None:
-    """Raise `InvalidSettingsError` if the context asks for behavior that the constructs don't have."""
+def refuse_compatibility_key(scope: IConstruct) -> None:
+    """Raise `InvalidSettingsError` for an app that relies on 0.1's defaults. Deploying it would delete stored data."""
     if scope in _checked_scopes:  # Each key is a round trip to Node.js, and a scope with children can't change them.
         return
-    node = scope.node
-    mistakes = Mistakes("The context")
-    if release := node.try_get_context(_COMPATIBILITY):
+    if release := scope.node.try_get_context(_COMPATIBILITY):
         limit = "isn't supported, and removing only this key can delete stored data"
         fix = 'take all the steps under "Start from 0.1" in docs/deploy/upgrade.md, in one deployment'
+        mistakes = Mistakes("The context")
         mistakes.add(_COMPATIBILITY, repr(release), limit, fix)
-    for key, fix in _ALWAYS_ON.items():
-        value = node.try_get_context(key)
-        mistakes.require(value is None or str(value).lower() == "true", key, repr(value), "can only be true", fix)
-    mistakes.raise_all()
+        mistakes.raise_all()
     _checked_scopes.add(scope)
 
 
@@ -52,7 +41,7 @@ def report_ignored_context(construct: IConstruct) -> None:
         return
     _checked_stacks.add(stack)
     for key, value in construct.node.get_all_context().items():
-        if key not in {_COMPATIBILITY, *_ALWAYS_ON} and (problem := _context_problem(key, value)):
+        if problem := _context_problem(key, value):
             report(stack, "context", problem)
 
 

@@ -6,7 +6,8 @@ shared ``flock`` on the folder. If a new process can lock the folder, every note
 couldn't tell, because they repeat.
 
 A note is an extended attribute of the folder, so that a handler that lists the folder sees only its own files. If the
-file system has no such attributes, it's a hidden file.
+file system has no such attributes, it's a hidden file. A temporary folder for each process would be simpler, but a
+handler that empties ``/tmp`` would then fail on that folder, or delete it and be unable to create temporary files.
 
 Leaving a file is always safer than deleting the wrong one. So a file is deleted only if the download created its
 content, and it still matches the note. Any failure here only leaves a file behind.

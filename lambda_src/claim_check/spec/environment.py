@@ -46,10 +46,10 @@ _RETIRED: Final[Mapping[str, str | None]] = {
     "RECONCILER_UNCONFIRMED_SECONDS": None,
     "TRACING": None,
 }
-"""Retired variables and their replacements, without the prefix. Ignoring one would silently change a setting."""
+"""The variables of 0.1, and their replacements, without the prefix.
 
-_ALWAYS_TRUE: Final = (f"{SETTING_PREFIX}QUIET_ALARMS", f"{SETTING_PREFIX}INGEST_QUIET_ALARMS")
-"""Retired variables that may still be ``true``, because that's how the library behaves."""
+Ignoring one could misorder or delete stored data, and `erase` would miss the data of a function that has one.
+"""
 
 
 def reject_retired_variables(variables: Mapping[str, str]) -> None:
@@ -59,7 +59,6 @@ def reject_retired_variables(variables: Mapping[str, str]) -> None:
         for name, new in _RETIRED.items()
         if variables.get(SETTING_PREFIX + name, "").strip()
     ]
-    fixes += [f"remove {name}" for name in _ALWAYS_TRUE if variables.get(name, "").strip().lower() not in {"", "true"}]
     if fixes:
         steps = "docs/deploy/upgrade.md#start-from-01"
         raise InvalidSetting(f"retired variables are set. Fix: follow {steps} to {', '.join(fixes)}")

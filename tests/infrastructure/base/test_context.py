@@ -1,4 +1,4 @@
-"""A context key that has no effect causes a warning, and one that asks for retired behavior is an error."""
+"""A context key that has no effect causes a warning, and one that asks for 0.1's defaults is an error."""
 
 import inspect
 import re
@@ -51,21 +51,7 @@ def test_the_context_validation_recognizes_every_supported_cdk_context_key():
     assert {_context_problem(key, "true") for key in keys} == {None}
 
 
-FLAGS = [f"claim-check:{name}" for name in ("extended-alarms", "one-message", "quiet-alarms", "strict-template")]
 EXPORTS = [getattr(claim_check_cdk, name) for name in claim_check_cdk.__all__]
-
-
-@pytest.mark.parametrize("value", [True, "true", "True"])
-def test_retired_flags_that_are_true_pass_silently(value):
-    assert errors_with(dict.fromkeys(FLAGS, value) | {"claim-check:compatibility": ""}) == []
-
-
-@pytest.mark.parametrize("value", [False, "false", "no"])
-@pytest.mark.parametrize("flag", FLAGS)
-def test_a_retired_flag_that_is_off_is_an_error(flag, value):
-    with pytest.raises(InvalidSettingsError, match=f"{flag} = {value!r}: can only be true. Fix: remove it") as raised:
-        MessageQueue(new_stack(**{flag: value}), "Orders")
-    assert ("batch_size=10" in str(raised.value)) is (flag == "claim-check:one-message")
 
 
 @pytest.mark.parametrize("value", ["0.1", 0.1])

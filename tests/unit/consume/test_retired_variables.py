@@ -49,14 +49,6 @@ def test_a_blank_retired_variable_counts_as_unset():
     assert settings.LedgerSettings.from_environment(LEDGER | {"CLAIM_CHECK_LEDGER_PAD": " "}).pad == "right"
 
 
-@pytest.mark.parametrize("name", ["CLAIM_CHECK_QUIET_ALARMS", "CLAIM_CHECK_INGEST_QUIET_ALARMS"])
-def test_quiet_alarms_can_be_true_but_not_false(name):
-    read = settings.ConsumerSettings.from_environment
-    assert read(CONSUMER | {name: "true"}) == read(CONSUMER)
-    with pytest.raises(InvalidSetting, match=f"remove {name}$"):
-        read(CONSUMER | {name: "false"})
-
-
 def test_event_types_that_are_not_json_are_rejected():
     with pytest.raises(InvalidSetting, match=r"EVENT_TYPES.*must be JSON"):
         settings.ConsumerSettings.from_environment(CONSUMER | {"CLAIM_CHECK_EVENT_TYPES": "A:1|2"})
