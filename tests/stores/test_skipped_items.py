@@ -113,9 +113,17 @@ def with_loop_that_fails_early(batch, tx):
             insert(tx, number)
 
 
+def with_loop_that_is_sorted_in_place(batch, tx):
+    batch.sort(reverse=True)
+    with suppress(UniqueViolation), tx.connection:
+        for number in batch:
+            insert(tx, number)
+
+
 @pytest.mark.parametrize(
     "apply",
     [
+        with_loop_that_is_sorted_in_place,
         with_plain_rollback,
         with_nested_blocks,
         with_savepoints_in_an_undone_block,

@@ -334,6 +334,55 @@ def test_a_deadlock_between_two_resumable_loads_retries_a_batch_without_ending_e
     assert not any(closed)
 
 
+def deadlock(tx):
+    tx.connection.execute("DO $$ BEGIN RAISE deadlock_detected; END $$")
+
+
+@pytest.mark.parametrize("order", [iter, sorted])
+@pytest.mark.parametrize("deadlocks", [[0], [5], [9], [3, 6], [2, 14]], ids=str)
+@pytest.mark.parametrize("size", [1, 10])
+def test_a_set_of_seen_keys_loses_no_row_to_a_deadlock(database, url, order, deadlocks, size):
+    ahead = set(deadlocks)
+
+    def handle(_, tx):
+        seen = set()
+
+        def apply(numbers, tx):
+            for number in order(numbers):
+                if number not in seen:
+                    seen.add(number)
+                    if number in ahead:
+                        ahead.remove(number)
+                        deadlock(tx)
+                    insert(tx, number)
+
+        tx.load(range(20), apply, size)
+
+    result = run(handle, database=url, interruptions=0, max_attempts=1)
+    assert (result.error, result.attempts, written(database)) == (None, 1, list(range(20)))
+
+
+@pytest.mark.parametrize("rival_writes", [False, True])
+def test_a_load_that_looks_up_its_rows_starts_over_only_if_a_rival_wrote_them(database, url, rival_writes):
+    calls = []
+
+    def apply(numbers, tx):
+        calls.append("apply")
+        if len(calls) == 3 and rival_writes:
+            database.execute(b"INSERT INTO written SELECT generate_series(0, 9)")
+        missing = tx.connection.execute("SELECT unnest(%s::int[]) EXCEPT TABLE written", [numbers[:]]).fetchall()
+        save([number for (number,) in missing], tx)
+        if len(calls) == 2:
+            deadlock(tx)
+
+    def handle(_, tx):
+        calls.append("handler")
+        tx.load(range(20), apply, size=10)
+
+    result = run(handle, database=url, interruptions=0, max_attempts=1)
+    assert (result.error, written(database), calls.count("handler")) == (None, list(range(20)), 1 + rival_writes)
+
+
 def test_lease_renewal_pauses_only_while_a_batch_is_retried_after_a_serialization_conflict(database, url, leases):
     extended = []
 
@@ -346,4 +395,23 @@ def test_lease_renewal_pauses_only_while_a_batch_is_retried_after_a_serializatio
         extended.append(lease.until != before)
 
     assert run(lambda _, tx: tx.load([1, 2], apply, size=1), database=url, interruptions=0).error is None
-    assert (written(database), extended) == ([1, 2], [True, False, True, False])
+    assert (written(database), extended) == ([1, 2], [True, False, False, True, False])  # the second call is a trial
+
+
+def test_lease_renewal_resumes_when_a_load_starts_over_after_a_serialization_conflict(database, url, leases):
+    closed = []
+
+    def handle(_, tx):
+        def apply(numbers, tx):
+            tx.connection.isolation_level = psycopg.IsolationLevel.REPEATABLE_READ
+            save(set(numbers) - seen, tx)
+            seen.update(numbers)
+            if len(closed) == 1:
+                leases[0].extend(1000)
+
+        seen = set()
+        closed.append(leases[0].is_closed)
+        tx.load([1], apply)
+
+    assert run(handle, database=url, interruptions=0).error is None
+    assert (written(database), closed) == ([1], [False, False])

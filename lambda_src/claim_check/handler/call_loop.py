@@ -4,6 +4,7 @@ A repeated call doesn't use up an attempt. The handler is called again in these 
 
 - The handler lost a race with another writer, or its transaction had a conflict.
 - The handler caught an outage and repeated the failed call, for the first time in this attempt.
+- A load's batch had a conflict, and its ``apply`` function may remember the writes that were rolled back.
 - The payload's checksum didn't match, for the first time in this attempt.
 - The handler was aborted while it waited for memory, disk space, or a path.
 - Another message's handler may have deleted the file that this one downloaded.
@@ -13,7 +14,7 @@ A repeated call doesn't use up an attempt. The handler is called again in these 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 from claim_check.errors import ChecksumMismatch, DeadlineExceeded, NoTurn, Unavailable
 from claim_check.handler.commit import (
@@ -65,6 +66,8 @@ class CallLoop:
         self._conflicts = 0
         self._losses_to_rivals = 0
         self._failed_condition: object = None
+        self._interrupted_batch: CallLoop | None = None
+        self._has_restarted_load = False
 
     def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
         """Run ``call``, which opens the payload, calls the handler, and commits, until a repeat wouldn't help."""
@@ -75,7 +78,7 @@ class CallLoop:
                 with self._deadline.excusing_timeout(self._excuse):
                     result = self._call_until_done(call, permit)
             except DeadlineExceeded as error:
-                has_lost_time = self.turn.has_waited or self.turn.has_lost_much_time or self._losses_to_rivals > 0
+                has_lost_time = self.turn.has_waited or self._has_lost_much_time or self._losses_to_rivals > 0
                 if has_lost_time and self._deadline.remaining() <= 0 and not error.refunded:
                     raise NoTurn(_NO_TURN) from error
                 raise
@@ -87,7 +90,23 @@ class CallLoop:
 
     def _excuse(self) -> NoTurn | None:
         """Excuse a handler that's still running. It may hang every time, so a brief conflict isn't enough."""
-        return NoTurn(_NO_TURN) if self.turn.has_lost_much_time else None
+        return NoTurn(_NO_TURN) if self._has_lost_much_time else None
+
+    @property
+    def _has_lost_much_time(self) -> bool:
+        return self.turn.has_lost_much_time or self._has_restarted_load
+
+    def of_next_batch(self) -> CallLoop:
+        """Return the loop for a load's next batch. After `start_over`, the batch keeps its count of lost races."""
+        batch = self._interrupted_batch or CallLoop(self.turn, self.runtime, self._log_fields)
+        self._interrupted_batch = None
+        return batch
+
+    def start_over(self, batch: CallLoop) -> NoReturn:
+        """End the handler's call after a conflict in a load's ``batch``, so that the next call has fresh variables."""
+        self._interrupted_batch = batch
+        self._has_restarted_load = True
+        raise StartOver
 
     def _call_until_done(self, call: Callable[[], _Result], permit: Permit) -> _Result:
         telemetry = self.runtime.telemetry
@@ -114,7 +133,8 @@ class CallLoop:
                 continue
             except StartOver as request:
                 permit.spool_first |= request.spooled
-            telemetry.log("info", "the handler starts over when its payload is ready", **self._log_fields)
+            reason = "when its payload is ready" if self._interrupted_batch is None else "after a conflict in its load"
+            telemetry.log("info", f"the handler starts over {reason}", **self._log_fields)
             permit.start_over()  # not in the except block, whose traceback keeps the handler's data in memory
 
     def take_turn(self) -> None:

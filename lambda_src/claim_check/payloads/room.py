@@ -28,18 +28,20 @@ class Amount(NamedTuple):
 
 
 class StartOver(ConsumeError):
-    """Raised to abort a handler and call it again once its payload is ready.
+    """Raised to abort a handler and call it again in the same attempt.
 
     This happens if waiting for memory, disk space, or a path could deadlock, if another handler may have deleted the
     downloaded file, or if the payload would have to be downloaded while a SQL transaction is open. The consumer rolls
-    back, and makes the reservation or downloads the payload. Then it calls the handler again in the same attempt.
+    back, and makes the reservation or downloads the payload.
+
+    A load raises it too, after a conflict that may have left rolled-back writes in the handler's variables.
 
     Attributes:
         spooled: Whether the payload must be in a temporary file before the handler is called again.
     """
 
     def __init__(self, *, spooled: bool = False) -> None:
-        super().__init__("the handler is called again when its payload is ready; do not catch this error")
+        super().__init__("the handler will be called again; do not catch this error")
         self.spooled = spooled
 
     def __reduce__(self) -> tuple[object, ...]:

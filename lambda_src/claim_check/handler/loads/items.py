@@ -61,6 +61,10 @@ class BatchSize:
         self.current = max(1, items // 2)
         self._growth = _SLOW_GROWTH
 
+    def end_before(self, index: int) -> None:
+        """Let the repeat of a batch end before the item at ``index``, or have only that item if it's the first."""
+        self.current = max(1, index)
+
 
 _Row: TypeAlias = tuple[Any, str, int, str]
 """A row from ``message.rows()``: the item, its raw cells, its line number, and how its ambiguous cells were parsed."""

@@ -1,24 +1,20 @@
-"""Rejects an ``apply`` function whose results depend on state that it keeps between calls.
+"""Watches a load's ``apply`` function for two ways to lose rows: a loop that ends early, and state between calls.
 
-Such state leaves out the items that earlier attempts committed, and includes batches that were rolled back. A total
-then comes out wrong, and a set of seen keys loses rows. Caches and other harmless state are allowed.
+State such as a set of seen keys includes batches that were rolled back, so a repeat skips their rows. Only the writes
+that reach the transaction are judged, so caches and other harmless state are allowed.
 """
 
 from __future__ import annotations
 
-import dis
 import inspect
 import math
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
-from functools import lru_cache, partial
-from itertools import pairwise
-from numbers import Number
+from enum import Enum, auto
+from functools import partial
 from operator import length_hint
-from types import CodeType, FunctionType
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
-from claim_check.errors import CommitFailed, InvalidSetting
+from claim_check.errors import CommitFailed
 
 
 class _Counting(Protocol):
@@ -32,6 +28,22 @@ class _Counting(Protocol):
     def _count_reads(self) -> int: ...
 
 
+class Stop(NamedTuple):
+    """The place where a call that wrote nothing left a loop, after taking its last item.
+
+    That item may have raised an error that ``apply`` caught, or ``zip(results, batch)`` may have ended normally. The
+    two look alike, so one batch says nothing about the next. But the loop did get past all the other items, so in a
+    batch of only those, the same stop is the normal end.
+
+    Attributes:
+        loop: Which of the call's loops over its batch it was, counting from 1.
+        item_index: The item's index in the batch.
+    """
+
+    loop: int
+    item_index: int
+
+
 class _Items(list[Any]):
     """The list that ``apply`` receives. It notices a loop that ends early.
 
@@ -41,12 +53,14 @@ class _Items(list[Any]):
     def __init__(self, items: Iterable[Any] = (), count_writes: Callable[[], int] = int) -> None:
         super().__init__(items)
         self._count_writes = count_writes
+        self._loops = 0
         self._rest: Iterator[Any] | None = None
         """The remaining items of the last loop, or None if it has reached its end."""
         self._began_after_writes = False
         self._has_left_writing_loop = False
 
     def __iter__(self) -> Iterator[Any]:
+        self._loops += 1
         writes = self._count_writes()
         self._began_after_writes = writes > 0
         self._rest = rest = super().__iter__()
@@ -67,8 +81,14 @@ class _Items(list[Any]):
     def _is_cut_short(self) -> bool:
         if self._rest is None or self._began_after_writes:
             return self._has_left_writing_loop
-        # `zip` can take the last item without reaching the end.
         return self._has_left_writing_loop or length_hint(self._rest) > 0 or not self._count_writes()
+
+    def _stop_at_last(self, batch: list[Any]) -> Stop | None:
+        """Return where the latest loop stopped, if that was at its last item and nothing was written."""
+        if self._unread() != 0 or self._count_writes() or not self:
+            return None
+        indexes = (index for index in reversed(range(len(batch))) if batch[index] is self[-1])  # it may be sorted
+        return next((Stop(self._loops, index) for index in indexes), None)
 
 
 class Call:
@@ -79,10 +99,14 @@ class Call:
         reads: The number of rows that it read.
         is_cut_short: Whether a loop over the batch ended early, so that items may be missing.
         unfinished: The number of items that the call didn't finish, or infinity if it failed at an unknown item.
+        earlier_stop: Where an earlier call stopped, if this call's batch ends before that item.
+        stop: Where this call stopped, if it's the first of its batch to stop at the last item.
     """
 
-    def __init__(self, apply: Callable[..., object]) -> None:
-        self._apply = apply
+    def __init__(self, apply: Callable[..., object], earlier_stop: Stop | None = None) -> None:
+        self.apply = apply
+        self.earlier_stop = earlier_stop
+        self.stop: Stop | None = None
         self.writes = 0
         self.reads = 0
         self.is_cut_short = False
@@ -91,8 +115,13 @@ class Call:
     def __call__(self, batch: list[Any], transaction: _Counting) -> None:
         items = _Items(batch, transaction._count_writes)  # noqa: SLF001 - private to hide it from handlers
         try:
-            self._apply(items, transaction)
+            self.apply(items, transaction)
             self.is_cut_short = items._is_cut_short()  # noqa: SLF001 - private to hide it from handlers
+            stop = items._stop_at_last(batch)  # noqa: SLF001 - private to hide it from handlers
+            if self.earlier_stop is None:
+                self.stop = stop
+            elif stop is not None and stop.loop == self.earlier_stop.loop:
+                self.is_cut_short = False
             if not self.is_cut_short:
                 self.unfinished = 0
         finally:
@@ -104,11 +133,6 @@ class Call:
                 self.unfinished = unread + 1
 
 
-_RUNNING_TOTAL: Final = (
-    "apply(batch, tx) keeps a running total in the variable {!r}, which would be wrong after a batch is repeated or "
-    "the load is interrupted. Fix: keep it in a table, for example with tx.update() and ADD. To count the items, use "
-    "the result of tx.load()"
-)
 _WRITES_LESS: Final = (
     "apply(batch, tx) wrote less when it was called again with the same batch, so repeating the batch would lose rows. "
     "Fix: don't remember what apply has written in a set, a cache, or a flag that outlives the call, because a batch "
@@ -123,35 +147,57 @@ class KeptState:
     """Checks the ``apply`` function of one load."""
 
     def __init__(self, apply: Callable[..., object], message: object) -> None:
-        """Raise if ``apply`` keeps a running total, or has already failed a trial for ``message``, an identifier."""
-        function = _function_of(apply)
-        self._load = (function.__code__ if function else type(apply), message)
+        """Raise if ``apply`` has already failed a trial for ``message``, an identifier."""
+        self._load = (_code_of(apply), message)
         self._largest_trial = 0
+        self._largest_after_conflict = 0
         if self._load in _rejected:
             raise _writes_less()
-        _check_totals(function, set())
 
     def check_repeat(self, failed: Call, call_again: Callable[[], Call], *, items: int) -> None:
-        """Raise if ``apply`` writes less for a batch that it has seen before, unless a larger batch has passed.
+        """Raise if ``apply`` writes less for a batch that it has seen before, unless a larger batch has had a trial.
 
         ``failed`` was rolled back. ``call_again`` applies the same ``items`` in a transaction that's never committed.
         """
         if items <= self._largest_trial or not failed.writes:
             return
         self._largest_trial = items
-        earlier = failed
-        while True:
-            trial = call_again()
-            if trial.unfinished > earlier.unfinished or trial.unfinished == math.inf:
-                return  # an error, such as a rate limit, may have stopped it sooner
-            finished = items if earlier.unfinished == math.inf else max(1, items - earlier.unfinished)
-            # Each read may show that another message has written an item's rows in the meantime.
-            if trial.writes + trial.reads * math.ceil(earlier.writes / finished) < earlier.writes:
-                _rejected.append(self._load)
-                raise _writes_less()
-            if trial.unfinished == earlier.unfinished:
-                return
-            earlier = trial  # it may have got further by skipping items
+        if _trial(failed, call_again, items) is _Repeat.WRITES_LESS:
+            _rejected.append(self._load)
+            raise _writes_less()
+
+    def can_repeat_after_conflict(self, failed: Call, call_again: Callable[[], Call], *, items: int) -> bool:
+        """Like `check_repeat`, but return whether ``apply`` is shown to write as much.
+
+        Writing less proves nothing here, because the rival may have written the same rows.
+        """
+        if items <= self._largest_after_conflict or not (failed.writes or failed.unfinished):
+            return True
+        self._largest_after_conflict = items
+        return _trial(failed, call_again, items) is _Repeat.WRITES_AS_MUCH
+
+
+class _Repeat(Enum):
+    WRITES_AS_MUCH = auto()
+    WRITES_LESS = auto()
+    UNKNOWN = auto()
+
+
+def _trial(failed: Call, call_again: Callable[[], Call], items: int) -> _Repeat:
+    earlier = failed
+    while True:
+        trial = call_again()
+        if trial.unfinished > earlier.unfinished or trial.unfinished == math.inf:
+            return _Repeat.UNKNOWN  # an error, such as a rate limit, may have stopped it sooner
+        finished = items if earlier.unfinished == math.inf else max(1, items - earlier.unfinished)
+        # Each read may show that another message has written an item's rows in the meantime.
+        if trial.writes + trial.reads * math.ceil(earlier.writes / finished) < earlier.writes:
+            return _Repeat.WRITES_LESS
+        if not (trial.writes or trial.reads):
+            return _Repeat.UNKNOWN  # the failed call may have remembered its items before its first write
+        if trial.unfinished == earlier.unfinished:
+            return _Repeat.WRITES_AS_MUCH
+        earlier = trial  # it may have got further by skipping items
 
 
 def _writes_less() -> CommitFailed:
@@ -160,39 +206,9 @@ def _writes_less() -> CommitFailed:
     return error
 
 
-def _function_of(function: Any) -> FunctionType | None:
-    while isinstance(function, partial):
-        function = function.func
-    function = function.__func__ if inspect.ismethod(function) else function
-    function = inspect.unwrap(function) if inspect.isfunction(function) else None
-    return function if isinstance(function, FunctionType) else None
-
-
-def _check_totals(function: FunctionType | None, checked: set[FunctionType]) -> None:
-    """Raise if a function, or one from its module that it wraps, uses ``+=`` or ``-=`` on an outer number."""
-    if function is None or function in checked:
-        return
-    checked.add(function)
-    code = function.__code__
-    variables = {name: function.__globals__.get(name) for name in code.co_names}
-    for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-        with suppress(ValueError):  # the variable isn't assigned yet
-            variables[name] = cell.cell_contents
-    for name in _incremented_by(code):
-        if isinstance(variables.get(name), Number):
-            raise InvalidSetting(_RUNNING_TOTAL.format(name))
-    for name, value in variables.items():
-        is_wrapped = name in code.co_freevars or code.co_name == "<lambda>"
-        if is_wrapped and isinstance(value, FunctionType) and value.__globals__ is function.__globals__:
-            _check_totals(_function_of(value), checked)
-
-
-@lru_cache
-def _incremented_by(code: CodeType) -> list[str]:
-    steps = (step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG")
-    return [
-        store.argval
-        for operation, store in pairwise(steps)
-        if operation.opname == "BINARY_OP" and operation.argrepr in {"+=", "-="}
-        if store.opname == "STORE_GLOBAL" or (store.opname == "STORE_DEREF" and store.argval in code.co_freevars)
-    ]
+def _code_of(apply: Any) -> object:
+    """Identify ``apply`` across calls of the handler, each of which may create a new closure or instance."""
+    while isinstance(apply, partial):
+        apply = apply.func
+    function = apply.__func__ if inspect.ismethod(apply) else apply
+    return getattr(inspect.unwrap(function), "__code__", type(apply)) if inspect.isfunction(function) else type(apply)

@@ -35,7 +35,7 @@ from claim_check.handler.commit import (
 from claim_check.handler.commit_checks import check_commit
 from claim_check.handler.frameworks.orms import watching_batch
 from claim_check.handler.loads.items import Batch, BatchSize, ItemSource, are_lines_of_payload, carries_data
-from claim_check.handler.loads.kept_state import Call, KeptState
+from claim_check.handler.loads.kept_state import Call, KeptState, Stop
 from claim_check.handler.progress import SKIP_FIX, START_OVER
 from claim_check.inbox.rows import Position
 from claim_check.spec.stored_formats import current_digest
@@ -90,7 +90,8 @@ _STILL_RUNNING: Final = "the handler returned while tx.load() was running. Fix: 
 _SLOW_SPLITS: Final = 50
 _KEEPS_SPLITTING: Final = (
     "the load is slow, because apply(batch, tx) keeps catching errors or leaving its loop early, which splits its "
-    "batches down to single items. Fix: skip duplicates with ON CONFLICT DO NOTHING, and filter items in the iterator. "
+    "batches down to single items. Fix: instead of catching the error for a row that already exists, insert it with ON "
+    "CONFLICT DO NOTHING. Filter items in the iterator only for new files, because that stops a partly committed load. "
     "For other bad rows, see docs/guides/large-loads.md#skip-a-bad-item"
 )
 
@@ -146,6 +147,8 @@ class Loads:
         """The number of items in the loads before the current one."""
         self._slowest_seconds = 0.0
         self._split_pairs = 0
+        self._stop: Stop | None = None
+        """Where a call stopped that made the current batch end earlier."""
         self._running = threading.Lock()
         progress.finish_loads = self._finish
 
@@ -243,7 +246,8 @@ class Loads:
     def _apply_next(self, source: ItemSource, apply: Callable[..., object], size: BatchSize, state: KeptState) -> bool:
         """Commit the next batch, splitting or retrying it as needed. Return False if there are no more items."""
         progress = self._progress
-        repeats = CallLoop(self._turn, self._runtime, progress.log.fields)
+        repeats = progress.calls.of_next_batch()
+        self._stop = None
         while True:
             batch = self._take(source, size.current, bounded=size.is_automatic)
             if not batch:
@@ -253,13 +257,18 @@ class Loads:
             if progress.is_time_to_pause(self._slowest_seconds):
                 progress.pause()
             progress.place = self._place(len(batch), line=batch.first_line)
+            call = Call(apply, self._stop)
             try:
-                if self._commit_or_put_back(batch, source, apply, size, state, began=began):
+                if self._commit_or_put_back(batch, source, call, size, state, began=began):
                     self._turn.win()
                     self._turn.leave()
                     return True
             except (LostRace, TransactionConflict) as error:
                 repeats.wait_after(error, began)
+                if not isinstance(error, SimulatedConflict):
+                    call_again = partial(self._try_in_turn, repeats, source, apply, len(batch))
+                    if not state.can_repeat_after_conflict(call, call_again, items=len(batch)):
+                        progress.calls.start_over(repeats)
 
     def _take_turn(self, repeats: CallLoop) -> None:
         try:
@@ -273,7 +282,7 @@ class Loads:
         self,
         batch: Batch,
         source: ItemSource,
-        apply: Callable[..., object],
+        call: Call,
         size: BatchSize,
         state: KeptState,
         *,
@@ -286,7 +295,6 @@ class Loads:
         """
         progress = self._progress
         put_back = source.preserve(batch)
-        call = Call(apply)
         try:
             self._commit(batch, call, size)
         except Exception as error:
@@ -302,9 +310,13 @@ class Loads:
                 raise
             progress.verify()
             put_back()
-            size.shrink(len(batch))
+            if isinstance(error, _MayLackItems) and call.stop is not None:
+                self._stop = call.stop
+                size.end_before(call.stop.item_index)
+            else:
+                size.shrink(len(batch))
             if not is_conflict or isinstance(error, SimulatedConflict):
-                state.check_repeat(call, partial(self._try_again, source, apply, len(batch)), items=len(batch))
+                state.check_repeat(call, partial(self._try_again, source, call.apply, len(batch)), items=len(batch))
             if is_conflict:
                 raise
             progress.log.step(f"{progress.place}: split after {type(error).__qualname__}")
@@ -316,6 +328,12 @@ class Loads:
         finally:
             self._slowest_seconds = max(self._slowest_seconds, self._runtime.monotonic() - began)
         return True
+
+    def _try_in_turn(self, repeats: CallLoop, source: ItemSource, apply: Callable[..., object], count: int) -> Call:
+        self._take_turn(repeats)
+        if self._progress.is_time_to_pause(self._slowest_seconds):
+            self._progress.pause()
+        return self._try_again(source, apply, count)
 
     def _try_again(self, source: ItemSource, apply: Callable[..., object], count: int) -> Call:
         """Apply the next items in a transaction that's never committed, and put them back."""

@@ -8,7 +8,7 @@ import threading
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import groupby, product
 from uuid import uuid4
 
 import pytest
@@ -24,6 +24,7 @@ from claim_check import (
     Transaction,
     Unavailable,
 )
+from claim_check.handler.commit import ItemChanged, LostRace
 from claim_check.inbox import Position
 from claim_check.runtime import Deadline, Runtime
 from claim_check.states.event_state import state_of
@@ -206,6 +207,49 @@ def test_a_loop_that_skips_no_item_keeps_its_batch(apply):
     assert sizes_of(20, apply, size=10) == [10, 10]
 
 
+def test_a_loop_that_zips_its_batch_and_writes_nothing_sees_each_item_about_twice():
+    def apply(numbers, _tx):
+        batches.append([number for _, number in zip(range(len(numbers)), numbers, strict=False)])
+
+    batches = []
+    assert run(lambda _, tx: tx.load(range(2000), apply, size=500), interruptions=0).error is None
+    assert [len(batch) for batch in batches] == [500, 499] * 4 + [4, 3, 1]
+    assert [number for batch in [*batches[1::2], batches[-1]] for number in batch] == list(range(2000))
+
+
+def parses(cells, _tx):
+    return [int(cell) for cell in cells]
+
+
+def parses_in_a_zip(cells, _tx):
+    return [int(cell) for _, cell in zip(range(len(cells)), cells, strict=False)]
+
+
+def parses_after_sorting(cells, tx):
+    cells.sort()
+    return parses_in_a_zip(cells, tx)
+
+
+def parses_after_a_check(cells, tx):
+    for cell in cells:
+        if cell == "y":
+            raise ValueError(cell)
+    return parses_in_a_zip(cells, tx)
+
+
+@pytest.mark.parametrize("parse", [parses, parses_in_a_zip, parses_after_sorting, parses_after_a_check])
+def test_a_batch_that_writes_nothing_because_its_last_item_is_bad_loses_no_good_row(parse):
+    def apply(cells, tx):
+        with suppress(ValueError):
+            for number in filter(None, parse(cells, tx)):  # most batches write nothing anyway
+                tx.put(ROWS, {"id": number})
+
+    for bad, zeros, place in product(["x", "xy"], range(8, 14), range(4)):
+        cells = [*"0" * zeros, *"123"[:place], *bad, *"123"[place:]]
+        result = run(lambda _, tx, cells=cells: tx.load(cells, apply, size=5), interruptions=0)
+        assert [row["id"] for row in result.rows("rows")] == [1, 2, 3], cells
+
+
 def test_a_batch_is_pickled_as_a_list():
     copies = []
     run(lambda _, tx: tx.load([1], lambda batch, _: copies.append(pickle.dumps(batch))), interruptions=0)
@@ -244,16 +288,63 @@ def test_a_cache_and_a_rate_limit_are_not_mistaken_for_lost_rows():
     assert len(run(lambda _, tx: tx.load(range(20), apply, size=10), interruptions=0).rows("rows")) == 20
 
 
-@pytest.mark.parametrize("is_wrapped", [False, True])
-def test_a_running_total_in_a_variable_is_rejected_before_the_first_batch(is_wrapped):
-    total = 0
+def remembering(world, *, races, seconds_to_start=0):
+    """A handler with a set of seen keys, whose first calls of ``apply`` for the number 15 lose a race."""
+    left = [True] * races
 
-    def apply(numbers, _tx):
-        nonlocal total
-        total += sum(numbers)
+    def handle(_, tx):
+        def apply(numbers, tx):
+            new = [number for number in numbers if number not in seen]
+            seen.update(new)
+            save(new, tx)
+            if 15 in new and left and left.pop():
+                raise LostRace(ItemChanged("a rival"))
 
-    result = run(lambda _, tx: tx.load([1], (lambda batch, tx: apply(batch, tx)) if is_wrapped else apply))  # noqa: PLW0108 - under test
-    assert ("the variable 'total'" in str(result.error), total) == (True, 0)
+        seen = set()
+        world.clock.advance(seconds_to_start)
+        tx.load(range(1, 31), apply, size=10)
+
+    return handle
+
+
+@pytest.mark.parametrize("seconds_to_start", [0, 40], ids=["early", "too late to start over"])
+def test_a_set_of_seen_keys_loses_no_row_and_no_attempt_to_a_race(seconds_to_start):
+    world = Fakes()
+    world.send()
+    handle = remembering(world, races=3, seconds_to_start=seconds_to_start)
+    world.settle(lambda: world.consumer(handle, max_attempts=1))
+    assert world.dead_lettered() == []
+    assert_loaded(world.table.applied, 30)
+
+
+def test_a_false_condition_fails_a_load_that_starts_over():
+    def handle(_, tx):
+        def apply(numbers, tx):
+            for number in set(numbers) - seen:
+                seen.add(number)
+                tx.put(ROWS, {"id": number}, condition=Condition(expression="attribute_not_exists(id)"))
+
+        calls.append("handler")
+        assert len(calls) <= 2
+        seen = set()
+        tx.load([1], apply)
+
+    calls = []
+    world = Fakes()
+    world.table.refuse_write = 0
+    sent = world.send()
+    world.deliver(world.consumer(handle))
+    assert world.row(sent).last_message == "item 1: the condition of write 1 (Put on rows) does not hold"
+
+
+def test_a_counter_that_is_only_logged_does_not_stop_a_load():
+    def apply(numbers, tx):
+        nonlocal calls
+        calls += 1
+        save(numbers, tx)
+
+    calls = 0
+    assert_loaded(run(loader(20, apply)).writes, 20)
 
 
 def test_a_wrapper_of_rows_keeps_its_filter():
@@ -313,11 +404,21 @@ def test_a_shutdown_pauses_the_load_after_the_current_batch():
 @pytest.mark.parametrize("size", [None, 100])
 def test_the_test_harness_exposes_the_bug_of_keeping_a_load_total_in_a_local_variable(size):
     def handle(_, tx):
-        seen = []
-        tx.load([1, 2, 3], lambda numbers, _: seen.extend(numbers), size)
-        tx.put(TOTALS, {"id": "all", "n": sum(seen)})
+        def add(numbers, _tx):
+            nonlocal total
+            total += sum(numbers)
+
+        total = 0
+        tx.load([1, 2, 3], add, size)
+        tx.put(TOTALS, {"id": "all", "n": total})
 
     assert run(handle).rows("totals") == [{"id": "all", "n": 0}]
+
+
+def test_the_test_harness_exposes_a_load_total_that_outlives_the_handler():
+    added = []
+    run(lambda _, tx: tx.load([1, 2, 3], lambda numbers, _: added.extend(numbers)))
+    assert sum(added) > 6
 
 
 def test_the_test_harness_rejects_deduplicating_load_items_with_a_local_set():
