@@ -201,10 +201,10 @@ class Message:
 
         Line endings aren't translated, which is what the `csv` module expects. Reading raises `InvalidPayload`, with
         the line number, if the bytes aren't valid in the encoding, or if the payload is a binary format such as gzip,
-        ZIP, Excel, or Parquet. As in a browser, the charset ``ISO-8859-1`` is read as windows-1252.
+        ZIP, Excel, or Parquet. A charset means what it does in a browser, so ``ISO-8859-1`` is windows-1252.
 
         Args:
-            encoding: The encoding to use if the payload has no byte order mark. Defaults to the content type's
+            encoding: The encoding to use if the payload isn't recognizably Unicode. Defaults to the content type's
                 ``charset``, or UTF-8 if it has none.
             errors: How to handle invalid bytes, as in Python's built-in ``open``. Pass ``"replace"`` to accept them.
 
@@ -241,7 +241,7 @@ class Message:
         It treats charsets and binary formats as `open_text` does.
 
         Args:
-            encoding: The encoding to use if the payload has no byte order mark. Defaults to the content type's
+            encoding: The encoding to use if the payload isn't recognizably Unicode. Defaults to the content type's
                 ``charset``, or UTF-8 if it has none.
             errors: How to handle invalid bytes, as in Python's built-in ``open``. Pass ``"replace"`` to accept them.
 
@@ -335,9 +335,8 @@ class Message:
                 case, spaces, hyphens, and underscores. Without a model, each row is a dict, and a CSV column named
                 ``Order ID`` gets the key ``order_id``.
             max_rejects: How many invalid rows to skip before the whole file fails.
-            encoding: The encoding to use if the file has no byte order mark and isn't valid UTF-8, such as
-                ``windows-1252``. By default, the content type's ``charset`` is used, even for valid UTF-8. If there's
-                none, the file is read as UTF-8.
+            encoding: The encoding to use if the file isn't recognizably Unicode, such as ``windows-1252``. Defaults to
+                the content type's ``charset``, or UTF-8 if it has none.
             format: What you know about the file, as a `FileFormat`. The rest is detected, and a warning is logged if
                 any values depend on a guess.
 

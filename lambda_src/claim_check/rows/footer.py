@@ -208,10 +208,15 @@ def has_label(cells: Sequence[str]) -> bool:
     return any(map(is_label, suspects))
 
 
-def is_total_in_footer(record: Record, above: Iterator[Record]) -> bool:
-    """Return whether a skipped footer row has a total's label in any cell, or holds the sum of a column."""
-    cells = [cell.lower() for cell in record[1]]
-    if has_label(cells):
+def is_total_in_footer(record: Record, above: Iterator[Record], *, follows_total: bool) -> bool:
+    """Return whether a skipped footer row has a total's label, or holds the sum of a column.
+
+    ``Max`` can be a name, and ``average`` a rating, so only a sum's label counts wherever it stands.
+    """
+    cells = [cell.lower().removesuffix(":") for cell in record[1]]
+    if any(cell in _CERTAIN_LABELS or cell in _SUM_LABELS or TOTAL in cell.split() for cell in cells):
+        return True
+    if next(filter(None, cells), "") in (LABELS if follows_total else _FOOTER_LABELS):
         return True
     min_rows = 2 if "" in cells else _ROWS_FOR_SUM_ALONE
     return _ColumnSums(chain(above, [record])).has_sum(record, min_rows=min_rows)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from sys import getsizeof
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -12,7 +13,15 @@ from claim_check.spec.limits import MIB
 if TYPE_CHECKING:
     from claim_check.payloads.payload import Payload
 
-_REJECTS_SHOWN: Final = 3
+_REJECTS_SHOWN: Final = 5
+_SHOWN_CHARACTERS: Final = 400
+"""The room for reasons in an error. Logs truncate long errors, and the advice comes last."""
+
+_REJECTS_ADVISED: Final = 3
+
+_MORE_REJECTS: Final = 1000
+_MORE_CHARACTERS: Final = 8 * MIB
+"""How much more is checked once a file has failed, so that one error can report its other invalid rows too."""
 
 _REJECT_BYTES: Final = 400
 """The memory that a reject takes besides its strings."""
@@ -61,6 +70,10 @@ class InvalidRow(Exception):
         self.advice = advice
 
 
+class _SeenEnough(Exception):
+    """Ends the search for more invalid rows in a file that has already failed."""
+
+
 class Rejects:
     """Collects a file's invalid rows, and fails the whole file if there are more than ``max_rejects`` of them."""
 
@@ -71,6 +84,29 @@ class Rejects:
         self._max_rejects = max_rejects
         self._rejects: list[Reject] = []
         self._first_errors: list[InvalidRow] = []
+        self._excess: InvalidRow | None = None
+        """The error that exceeded ``max_rejects``."""
+        self._advice = ""
+        self._characters_left = _MORE_CHARACTERS
+
+    @contextmanager
+    def limited(self) -> Iterator[None]:
+        """Raise `InvalidPayload` after the block, or instead of its own error, if it has exceeded ``max_rejects``."""
+        try:
+            yield
+        except Exception:
+            if self._excess is None:
+                raise
+            raise self._too_many(is_complete=False) from self._excess
+        if self._excess is not None:
+            raise self._too_many(is_complete=True) from self._excess
+
+    def count_read(self, characters: int) -> None:
+        """Count the text that was read, to limit the time that is spent on a file that has failed."""
+        if self._excess is not None:
+            self._characters_left -= characters
+            if self._characters_left < 0:
+                raise _SeenEnough
 
     def in_order(self) -> list[Reject]:
         return sorted(self._rejects)
@@ -79,17 +115,21 @@ class Rejects:
         return frozenset(reject.line for reject in self._rejects)
 
     def add(self, line: int, cells: Iterable[str], error: InvalidRow) -> None:
-        """Add a rejected row, and raise `InvalidPayload` if that exceeds ``max_rejects``."""
+        """Add a rejected row. Call this only inside `limited`."""
         reject = Reject(line, str(error))
         reject._joined_cells = joined = "\0".join(cells)  # noqa: SLF001 - not part of the tuple
         self._rejects.append(reject)
-        if len(self._first_errors) < _REJECTS_SHOWN:
+        if len(self._first_errors) < _REJECTS_ADVISED:
             self._first_errors.append(error)
-        if len(self._rejects) > self._max_rejects:
-            raise self._too_many() from error
+        if len(self._rejects) == self._max_rejects + 1:
+            self._advice = next(filter(None, (first.advice() for first in self._first_errors)), "")
+            self._excess = error  # only now, because finding the advice reads the file too
         self._bytes += _REJECT_BYTES + getsizeof(reject.reason) + getsizeof(joined)
-        if self._bytes > self._reserved_bytes:
+        needs_memory = self._bytes > self._reserved_bytes
+        if self._excess is None and needs_memory:
             self._reserve_memory(getsizeof(joined))
+        elif needs_memory or len(self._rejects) >= self._max_rejects + _MORE_REJECTS:
+            raise _SeenEnough
 
     def _reserve_memory(self, row_bytes: int) -> None:
         self._reserved_bytes += _RESERVED_AT_ONCE
@@ -106,14 +146,21 @@ class Rejects:
             raise PayloadTooLarge(text) from None
         self._payload.reserve_memory(self._reserved_bytes)
 
-    def _too_many(self) -> InvalidPayload:
+    def _too_many(self, *, is_complete: bool) -> InvalidPayload:
         rejects = self.in_order()
-        causes = "; ".join(f"line {reject.line}: {reject.reason}" for reject in rejects[:_REJECTS_SHOWN])
+        shown = [f"line {reject.line}: {reject.reason}" for reject in rejects[:_REJECTS_SHOWN]]
+        while len(shown) > 1 and sum(map(len, shown)) > _SHOWN_CHARACTERS:
+            shown.pop()
+        causes = "; ".join(shown)
         if self._max_rejects > 0:
             causes = f"more rows are invalid than max_rejects={self._max_rejects} allows, including {causes}"
+        if others := len(rejects) - len(shown):
+            causes += f"; and {'' if is_complete else 'at least '}{others:,} more"
+        if not is_complete:
+            causes += ". The rest of the file wasn't checked"
         text = f"payload: {causes}. Fix: correct the file, or raise max_rejects to skip invalid rows"
-        if advice := next(filter(None, (error.advice() for error in self._first_errors)), ""):
-            text += f". If the file is as intended, {advice}"
+        if self._advice:
+            text += f". If the file is as intended, {self._advice}"
         error = InvalidPayload(text)
         error.rejects = rejects
         return error

@@ -3,7 +3,7 @@
 import ast
 import gzip
 import re
-from dataclasses import dataclass, make_dataclass
+from dataclasses import dataclass, make_dataclass, replace
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Annotated, Any
@@ -59,7 +59,6 @@ REFUSED = {
     "padded footer": ("id,value\na,1\nb,2\nExported today,\n", int, 0, [1, 2]),
     "total": ("id,value\na,1\nb,2\nTotal,3\n", int, 0, [1, 2]),
     "a supplier named Total": ("id,value\na,1\nb,2\nTotal,80\n", int, 1, [1, 2, 80]),
-    "data above the header": ("Orders,7\nid,value\na,1\n", int, 0, [1]),
     "comments in JSON Lines": ('// a\n// b\n{"id": "a", "value": 1}\n', int, 0, [1]),
 }
 """A file, the type of its values, which of the formats in the error is right, and the values."""
@@ -77,7 +76,6 @@ def test_a_rejected_file_can_be_read_with_the_format_that_the_error_suggests(nam
     "content, choice, rows",
     [
         ("Customers,March\n\nname,city\nAnn,Rome\n", 1, [{"name": "Ann", "city": "Rome"}]),
-        ("# exported, March\nname,city\nAnn,Rome\n", 1, [{"name": "Ann", "city": "Rome"}]),
         ("Report,Sales\nOwner,Bo\nid,city,age\na,Rome,7\n", 0, [{"id": "a", "city": "Rome", "age": "7"}]),
         ("id~city\na~Rome\n", 0, [{"id": "a", "city": "Rome"}]),
         ("x^n\ny^2\n", 1, [{"x^n": "y^2"}]),
@@ -85,6 +83,18 @@ def test_a_rejected_file_can_be_read_with_the_format_that_the_error_suggests(nam
 )
 def test_the_error_for_an_ambiguous_csv_layout_suggests_a_working_file_format(content, choice, rows):
     assert read(content, format=formats_in(error_of(content))[choice]) == rows
+
+
+@pytest.mark.parametrize(
+    "title, label, model", [("Orders,7", "Orders", model_of(int)), ("# exported, March", "#", None)]
+)
+def test_the_advice_for_a_title_that_could_be_a_row_includes_its_label(title, label, model):
+    table = "id,value\na,1\n" if model else "name,city\nAnn,Rome\n"
+    error = error_of(f"{title}\n{table}", model)
+    assert "title_label" in error
+    assert read(f"{title}\n{table}", model, format=replace(formats_in(error)[-1], title_label=label)) == read(
+        table, model
+    )
 
 
 def test_a_second_header_line_can_be_skipped_by_setting_title_rows_and_columns():

@@ -1,13 +1,14 @@
 """No row is lost in silence to ``title_rows`` or ``footer_rows``, or to the advice to state them."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass, replace
 from decimal import Decimal
 
 import pytest
 
 from claim_check import FileFormat, InvalidPayload
 from claim_check.testing import run
-from tests.support.rows import error_of, read
+from tests.support.replacements import ReplacementWorld, Row, csv_file, save
+from tests.support.rows import error_of, opened, read
 
 
 @dataclass
@@ -31,9 +32,13 @@ REPLACED_HEADER = FileFormat(decimal=".", title_rows=2, columns=["id", "amount"]
         (JSON_ORDERS, FOOTER, 2),
         (JSON_ORDERS, FileFormat(title_rows=1), 1),
         (ORDERS, REPLACED_HEADER, 2),
-        (ORDERS.replace("14", "$14"), REPLACED_HEADER, 2),
-        (ORDERS + "o-3,$8.50\n", FOOTER, 4),
         (ORDERS + "o-3,44.00\n", FOOTER, 4),
+        (ORDERS + "Max,8.50\n", FOOTER, 4),
+        (ORDERS + "\no-3,8.50\n", FOOTER, 5),
+        ("id,amount\no-1,14.00\n", FOOTER, 2),
+        (JSON_ORDERS + '{"id": "o-3", "amount": 1, "gift": true}', FOOTER, 3),
+        ("o-1,14.00\no-2,30.00\n", replace(REPLACED_HEADER, title_rows=1), 1),
+        ('"Orders\no-1,14.00\no-2,30.00\n', REPLACED_HEADER, 2),
     ],
     ids=[
         "no footer",
@@ -41,15 +46,126 @@ REPLACED_HEADER = FileFormat(decimal=".", title_rows=2, columns=["id", "amount"]
         "JSON without footer",
         "JSON without title",
         "no units",
-        "bad first row",
-        "bad last row",
         "sum by chance",
+        "named like a statistic",
+        "after an empty row",
+        "only row",
+        "JSON with another key",
+        "no header",
+        "below an open quote",
     ],
 )
-def test_a_data_row_skipped_as_a_title_or_footer_logs_a_warning(caplog, content, file_format, line, model):
-    read(content, model, format=file_format)
+def test_a_file_that_would_lose_a_row_as_its_title_or_footer_is_invalid(content, file_format, line, model):
+    part = "footer" if file_format.footer_rows else "title"
+    error = error_of(content, model, format=file_format)
+    assert f"{part}_rows would skip line {line}," in error
+    assert f"{part}_label=" in error
+    assert "o-" not in error
+
+
+@pytest.mark.parametrize(
+    "content, file_format, line",
+    [(ORDERS.replace("14", "$14"), REPLACED_HEADER, 2), (ORDERS + "o-3,$8.50\n", FOOTER, 4)],
+)
+def test_an_invalid_row_skipped_as_a_title_or_footer_logs_a_warning(caplog, content, file_format, line):
+    read(content, Order, format=file_format)
     (warning,) = caplog.messages
     assert f"skipped line {line} " in warning
+
+
+@pytest.mark.parametrize(
+    "content", [ORDERS, "name\nAnn\nBo\n", ",amount\n0,5\n1,7\n", "name,city\n\nAnn,Oslo\nBo,Rome\n"]
+)
+def test_without_a_model_a_file_that_lacks_its_title_does_not_lose_its_header(content):
+    assert "would skip line 1," in error_of(content, format=FileFormat(title_rows=1))
+
+
+@pytest.mark.parametrize(
+    "last_row, kind", [("jam,", int | None), ("jam,true", bool), ("jam,average", str), ("jam,1.250", int)]
+)
+def test_a_last_row_of_any_kind_is_not_skipped_as_a_footer(last_row, kind):
+    model = make_dataclass("Row", [("item", str), ("value", kind)])
+    assert "would skip line 3," in error_of(f"item,value\ntea,1\n{last_row}\n", model, format=FileFormat(footer_rows=1))
+
+
+@pytest.mark.parametrize("model", [Order, None])
+@pytest.mark.parametrize(
+    "title, footer, labels",
+    [
+        ("", "TRAILER,3\n", {"footer_label": "TRAILER"}),
+        ("", '"EOF", 0\r\n\r\n', {"footer_label": "EOF,"}),
+        ("", "TRL0002\n", {"footer_label": "TRL"}),
+        ("", "Amount due,44.00\n\n,Page 1\n", {"footer_label": ["Amount due", "Page"]}),
+        ("Store,114\n", "", {"title_label": "Store"}),
+        ('"Store" 114\n\nDay,20260301\n', "", {"title_label": ["Store", "Day"]}),
+    ],
+)
+def test_a_label_tells_a_title_or_footer_from_a_row(caplog, title, footer, labels, model):
+    rows = {"title_rows": title.count("\n"), "footer_rows": len(footer.strip().splitlines())}
+    stated = FileFormat(decimal=".", **rows, **labels)
+    assert read(title + ORDERS + footer, model, format=stated) == read(ORDERS, model)
+    assert caplog.messages == []
+    error_of(ORDERS + "o-3,1.00\n" * 3, model, format=stated)
+
+
+@pytest.mark.parametrize("last_line", ["Tea,3", "t,3", "Total,44.00", "o-3,$8.50", "o-3", "End of file"])
+def test_once_a_label_is_stated_every_skipped_line_needs_it(last_line):
+    error = error_of(ORDERS + last_line, Order, format=replace(FOOTER, footer_label="T"))
+    assert "line 4, but it doesn't begin with the format's footer_label" in error
+
+
+def test_a_label_applies_to_json_lines():
+    stated = FileFormat(title_rows=1, title_label="//", footer_rows=1, footer_label='{"id": "end"')
+    assert len(read(f' // Orders\n{JSON_ORDERS}{{"id": "end", "amount": 44}}', Order, format=stated)) == 2
+    assert "line 3," in error_of(f"// Orders\n{JSON_ORDERS}", Order, format=stated)
+    assert "line 1," in error_of(f'{JSON_ORDERS}{{"id": "end", "amount": 44}}', Order, format=stated)
+
+
+@pytest.mark.parametrize("model", [make_dataclass("Contact", [("name", str), ("city", str)]), None])
+@pytest.mark.parametrize("header", ["name,city", "Kunde,Ort", "x,x", "Address 1,Address 2", "2025,2026"])
+@pytest.mark.parametrize("title, label", [("", None), ("Contacts,\n", None), ("Store,114\n", "Store")])
+def test_a_header_that_the_format_replaces_needs_no_label(title, label, header, model):
+    stated = FileFormat(columns=["name", "city"], title_rows=1 + bool(title), title_label=label)
+    assert len(read(f"{title}{header}\nAnn,Oslo\nBo,Rome\n", model, format=stated)) == 2
+
+
+@pytest.mark.parametrize(
+    "content, options",
+    [
+        ("name,city\nAnn,Oslo\nBo,Rome\n", {"title_rows": 2}),
+        ("Kunde,Ort\nAnn,Oslo\nBo,Rome\n", {"title_rows": 2}),
+        ("Ann,Oslo\nBo,Oslo\n", {"title_rows": 1}),
+        ("Ann,Oslo\nBo,Rome\n", {"title_rows": 1, "title_label": "Contacts"}),
+    ],
+)
+def test_a_row_of_text_is_not_taken_for_a_replaced_header(content, options):
+    assert "would skip line" in error_of(content, format=FileFormat(columns=["name", "city"], **options))
+
+
+def test_text_above_a_header_that_the_model_confirms_needs_no_label():
+    model = make_dataclass("Customer", [("name", str)])
+    assert read("Our customers\nname\nAnn\n", model, format=FileFormat(title_rows=1)) == [model("Ann")]
+
+
+def test_a_partial_load_resumes_after_a_label_is_added(tmp_path):
+    def loading(**label):
+        def handle(message, tx):
+            tx.load(message.rows(Row, format=FileFormat(footer_rows=1, **label)), save, 4)
+
+        return handle
+
+    world = ReplacementWorld(tmp_path, loading())
+    world.fail(csv_file(row6=-1) + b"\nTotal,7")
+    assert sorted(world.written()) == [1, 2, 3, 4, 5]
+    world.handler = loading(footer_label="99")
+    assert world.replace(csv_file() + b"\n99,0").outcome == "completed"
+    assert world.written() == dict.fromkeys(range(1, 10), 1)
+
+
+def test_a_label_is_no_part_of_the_format_that_a_load_stores():
+    with opened(ORDERS + "EOF,0\n") as stream:
+        rows = stream.rows(Order, format=replace(FOOTER, footer_label="EOF"))
+        assert rows.__claim_check_format__() == "FileFormat(footer_rows=1, decimal='.')"
 
 
 @pytest.mark.parametrize("model", [Order, None])
@@ -59,21 +175,30 @@ def test_a_data_row_skipped_as_a_title_or_footer_logs_a_warning(caplog, content,
         (ORDERS + "Total,99.00\n", FOOTER),
         (ORDERS + "Acme Total:,99.00\n", FOOTER),
         (ORDERS + "o-3,2\n" * 3 + "All orders,50.00\n", FOOTER),
-        (ORDERS + "Exported today,\n", FOOTER),
+        (ORDERS + "\nExported today,\n", FOOTER),
+        (ORDERS + "Total,44.00\nMax,30.00\nExported by,Ann\n", replace(FOOTER, footer_rows=3)),
         (ORDERS + "End of file\n", FOOTER),
         (JSON_ORDERS + '{"count": 2}\n', FOOTER),
-        ("id,amount\ntext,EUR\no-1,14.00\n", REPLACED_HEADER),
+        ("Store,114\n\n" + ORDERS, FileFormat(decimal=".", title_rows=2)),
         ('"Orders\n' + ORDERS, FileFormat(decimal=".", title_rows=1)),
     ],
-    ids=["total", "group total", "sum", "padded note", "note", "JSON trailer", "units", "open quote"],
+    ids=["total", "group total", "sum", "padded note", "summary", "note", "JSON trailer", "set apart", "open quote"],
 )
 def test_a_real_title_or_footer_logs_no_warning(caplog, content, file_format, model):
     assert read(content, model, format=file_format)
     assert caplog.messages == []
 
 
-def test_a_skipped_line_that_the_model_rejects_logs_no_warning(caplog):
-    read(ORDERS + "Checked by,Accounts\n", Order, format=FOOTER)
+@pytest.mark.parametrize(
+    "content, file_format",
+    [
+        (ORDERS + "Checked by,Accounts\n", FOOTER),
+        (ORDERS + "Exported today,\n", FOOTER),
+        ("id,amount\ntext,EUR\no-1,14.00\n", REPLACED_HEADER),
+    ],
+)
+def test_a_skipped_line_that_the_model_rejects_logs_no_warning(caplog, content, file_format):
+    assert read(content, Order, format=file_format)
     assert caplog.messages == []
 
 
@@ -104,11 +229,11 @@ def test_error_suggests_skipping_a_subheader_or_footer_line_that_contains_digits
 
 
 def test_an_error_during_a_load_is_annotated_with_the_item_number_and_line_number():
-    def save(orders, _):
+    def check(orders, _):
         if any(order.id == "o-2" for order in orders):
             raise InvalidPayload("unknown order")
 
-    result = run(lambda message, tx: tx.load(message.rows(Order), save), ORDERS.encode())
+    result = run(lambda message, tx: tx.load(message.rows(Order), check), ORDERS.encode())
     assert result.error.__notes__ == ["item 2 (line 3)"]
 
 

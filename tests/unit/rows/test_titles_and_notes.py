@@ -79,6 +79,8 @@ def test_a_models_fields_settle_the_separator(title, separator, rows):
     [
         ("Stock report\n\nsku\nA-1\nA-2\n", [{"sku": "A-1"}, {"sku": "A-2"}]),
         ("Stock report\nJanuary\n\nsku\nA-1\n", [{"sku": "A-1"}]),
+        ("North depot\nOpen orders\n\ncustomer\nAnn\nBo\n", [{"customer": "Ann"}, {"customer": "Bo"}]),
+        ("Orders\nNorth depot\nJanuary\n\nCustomer name\nAnn\n", [{"customer_name": "Ann"}]),
         ("Shop,North\nExported,2026-01-31\n\nitem,units\ntea,2\n", [{"item": "tea", "units": "2"}]),
         ("Shop,North\nExported,2026-01-31\n\nname,city\nAnn,Oslo\n", [{"name": "Ann", "city": "Oslo"}]),
         ("Shop:,North\nBy:,Bo\n\nname,city\nAnn,Oslo\n", [{"name": "Ann", "city": "Oslo"}]),
@@ -89,8 +91,10 @@ def test_a_title_as_wide_as_its_table_is_not_taken_for_the_header(content, rows,
     assert read(save(content), format=as_title) == rows
 
 
-def test_the_header_of_an_empty_report_is_not_taken_for_a_row():
-    content = "Stock report\n\nitem;units\n"
+@pytest.mark.parametrize("title", ["Stock report\n", "North depot\nNo sales today\n"])
+@pytest.mark.parametrize("header", ["item;units", "item\tunits", "item"])
+def test_the_header_of_an_empty_report_is_not_taken_for_a_row(title, header):
+    content = f"{title}\n{header}\n"
     _, as_title = formats_in(error_of(content))
     assert read(content, format=as_title) == []
 
@@ -100,6 +104,8 @@ def test_the_header_of_an_empty_report_is_not_taken_for_a_row():
     [
         "sku\nA-1\n\nA-2\nA-3\n",
         "name\nAnn\n\nBo\nCy\n",
+        "email address\nann@example.com\n\nbo@example.org\ncy@example.com\n",
+        "full name\n\nAnn Lee\n\nBo Li\n\nCy Ray\n\n",
         "name\n\nAnn\n\nBo\n\nCy\n\n",
         "name,city\nAnn,Rome\n\nBo,Oslo\nCy,Bern\n",
         "item,units\ntea,2\n\njam,3\nmilk,\n",
@@ -201,4 +207,4 @@ def test_a_load_resumes_only_if_it_has_committed_no_note_as_a_row(tmp_path, stop
 
 
 def test_the_stated_footer_of_an_empty_report_is_not_taken_for_a_header():
-    assert read("sku\n\nEnd of report\n", format=FileFormat(footer_rows=1)) == []
+    assert read("sku\n\nEnd of report\n", format=FileFormat(footer_rows=1, footer_label="End")) == []
