@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
+from functools import partial, reduce
 from itertools import compress
 from pathlib import Path
 from typing import Annotated, Any, Final, cast
@@ -67,7 +67,7 @@ from claim_check_ops.shell.options import (
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
-from claim_check_ops.shell.text import camel_case, counted, format_size
+from claim_check_ops.shell.text import camel_case, common_text, counted, format_size
 
 app = typer.Typer(
     help="Inspect and redrive dead-lettered messages. Run `list` to see why they failed, and fix the cause. Then "
@@ -228,9 +228,10 @@ def list_(
 
     The filters are the same as for `redrive`, and apply only to the messages that were read (see --all).
 
-    For each error, the output says whether its messages can be redriven. That answer is based on only the first ten
-    messages whose events are unfinished. To check every message, run `redrive` without --go. A message whose event has
-    since been completed is obsolete, so a redrive deletes it without sending it.
+    For each error, about ten messages are checked to see whether they can be redriven. To check every message, run
+    `redrive` without --go. In the JSON, `canBeSentBack` is `yes` or `no` only if no message is `unchecked`. Otherwise,
+    it's `some` or `unknown`. A message whose event has since been completed is obsolete, so a redrive deletes it
+    without sending it.
 
     If SQS itself dead-lettered a message, the reason comes from the inbox. The reason is `Untraced` if the inbox has no
     record of the message. Its age counts from its last attempt if the inbox still has that time, and otherwise from
@@ -335,6 +336,8 @@ def group_lines(document: Document) -> Iterator[str]:
         if document["canBeSentBack"] != "no":
             yield from wrapped(REDRIVE_NEEDS_A_CHANGE, indent=4)
     yield from wrapped_command(document["next"], indent=6)
+    if document["messages"] > 1 and document["next"] != document["preview"]:  # `show` explains only one of them
+        yield from wrapped_command(document["preview"], indent=6)
     if document["replace"] and not file_is_at_fault(document):
         yield from wrapped("If the file is at fault, replace it with a corrected or restored one:", indent=4)
         yield from wrapped_command(document["replace"], indent=6)
@@ -641,10 +644,11 @@ def plan_table(document: Document, verb: Verb = "redrive") -> Table:
         queue = step["queue"] if step["action"] == "send" else None
         key = actions[step["action"]], step["why"], queue, without_values(step["text"] or "")
         groups.setdefault(key, []).append(step)
-    rows = [
-        (action, why, queue, len(steps), format_size(sum(step["payloadBytes"] for step in steps)), steps[0]["text"])
-        for (action, why, queue, _), steps in sorted(groups.items(), key=lambda item: -len(item[1]))
-    ]
+    rows = []
+    for (action, why, queue, _), steps in sorted(groups.items(), key=lambda item: -len(item[1])):
+        size = format_size(sum(step["payloadBytes"] for step in steps))
+        text = reduce(common_text, (step["text"] or "" for step in steps))
+        rows.append((action, why, queue, len(steps), size, text))
     headings = "action", "why", "queue", ">messages", ">payload", "explanation"
     is_used = [not rows or any(row[column] for row in rows) for column in range(len(headings))]
     return terminal.table("Plan", compress(headings, is_used), (compress(row, is_used) for row in rows))
@@ -682,8 +686,8 @@ def show_report(report: Report, *, as_json: bool, verb: Verb = "redrive", **docu
 
 def _stayed_table(stayed: Sequence[Stayed], verb: Verb) -> Table:
     rows = (
-        (entries[0].code, len(entries), entries[0].text, ", ".join(entry.message.id for entry in entries[:3]))
-        for entries in by_cause(stayed)
+        (code, len(messages), text, ", ".join(message.id for message in messages[:3]))
+        for code, text, messages in by_cause(stayed)
     )
     return terminal.table(f"Not {PARTICIPLES[verb]}", ("why", ">messages", "explanation", "first IDs"), rows)
 
@@ -931,15 +935,15 @@ def _deletion_parts(deleted: Deleted, *, dry_run: bool) -> Iterator[Table | str]
 
 def _describe_causes(selected: Sequence[DeadLetteredMessage]) -> Iterator[str]:
     """List the causes, most frequent first, unless the table's reasons already tell them apart."""
-    examples = {message.cause: message for message in selected}
-    if len(examples) == len({message.reason for message in selected}):
+    counts = Counter(message.cause for message in selected)
+    if len(counts) == len({message.reason for message in selected}):
         return
-    yield f"These messages have {len(examples):,} causes. To delete only some of them, select those with --cause:"
-    for cause, count in Counter(message.cause for message in selected).most_common(_MAX_CAUSES):
-        line = f"--cause {cause}  {counted(count, 'message')}  {views.headline(examples[cause])}"
-        yield from terminal.wrapped(line, indent=2)
-    if len(examples) > _MAX_CAUSES:
-        yield f"  … and {len(examples) - _MAX_CAUSES:,} more. To see them, run `{suggest('dlq list --all')}`."
+    yield f"These messages have {len(counts):,} causes. To delete only some of them, select those with --cause:"
+    for cause, count in counts.most_common(_MAX_CAUSES):
+        error = reduce(common_text, (views.headline(message) for message in selected if message.cause == cause))
+        yield from terminal.wrapped(f"--cause {cause}  {counted(count, 'message')}  {error}", indent=2)
+    if len(counts) > _MAX_CAUSES:
+        yield f"  … and {len(counts) - _MAX_CAUSES:,} more. To see them, run `{suggest('dlq list --all')}`."
 
 
 def _how_to_keep_newer(selected: Sequence[DeadLetteredMessage]) -> str:

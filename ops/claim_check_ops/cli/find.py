@@ -176,6 +176,8 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool)
         totals = ", ".join(f"{count:,} {state}" for state, count in states)
         found_in = ", ".join(dict.fromkeys(event.place for event in result.events))
         yield f"{counted(len(result.events), 'match', 'matches')} in {found_in}: {totals}."
+    elif result.may_be_unreadable:
+        yield "The event may be among the dead letters without a readable ID or tenant. See below for how to list them."
     elif result.complete:
         yield f"No matching event is recorded in {places}."
     if not result.complete:

@@ -48,8 +48,8 @@ def ui(
         running(_with_region_in_use(running_command())),
         serve(port=port, local=running_command().local, browser=browser) as address,
     ):
-        terminal.warn(address)
-        terminal.echo("Open this address. Press Ctrl-C to stop.")
+        terminal.echo(address)
+        terminal.warn("Open this address. Press Ctrl-C to stop.")
         while True:
             time.sleep(1)  # not Event.wait(), which Ctrl-C can't interrupt on Windows
 

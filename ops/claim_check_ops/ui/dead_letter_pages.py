@@ -61,6 +61,7 @@ def preview() -> str:
     dlq = open_dlq()
     options = _options()
     shown = plan_redrive(dlq, options).preview()
+    receiver().note_events(step.message for step in shown.steps)
     confirmed = Confirmed.of(shown.steps, unseen=0 if options.selection.sqs_ids else shown.sample.unseen)
     preview_id = None
     if confirmed.to_send or confirmed.to_delete:
@@ -139,8 +140,8 @@ def _criteria() -> dict[str, list[str]]:
 def _options() -> RedriveOptions:
     criteria = _criteria()
     rate = DEFAULT_RATE
-    if "rate" in request.args:
-        rate = request.args.get("rate", 0.0, float)
+    if "rate" in request.values:
+        rate = request.values.get("rate", 0.0, float)
     max_messages = None
     if "limit" in request.args:
         max_messages = request.args.get("limit", 0, int)
@@ -149,7 +150,7 @@ def _options() -> RedriveOptions:
             f"The rate must be {MIN_RATE} or more, and the limit 1 or more. Fix: go back, and change it"
         )
     bytes_per_second = None
-    if size := optional("max_bytes_per_second"):
+    if size := request.values.get("max_bytes_per_second"):
         bytes_per_second = parse_bytes_per_second(size)
     return RedriveOptions(
         selection=Selection(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Any, Final
 
@@ -13,7 +14,8 @@ from claim_check.errors import WAITING
 from claim_check.inbox import InboxRow
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.operations.events.advice import blocks_its_group
-from claim_check_ops.operations.events.row_views import row_document
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.row_views import deleted_at, row_document
 from claim_check_ops.shell.text import (
     INLINE_COMMAND,
     counted,
@@ -22,14 +24,12 @@ from claim_check_ops.shell.text import (
     iso,
     pasteable,
     printable,
-    printable_prose,
     without_fix,
 )
 
 _UNITS: Final = ((86_400, "day"), (3600, "hour"), (60, "minute"))
 _CLOCKS_DIFFER_SECONDS: Final = 5
 _ERROR_CHARACTERS: Final = 200
-_CODE: Final = re.compile(f"({INLINE_COMMAND.pattern})")
 _SPACES_AND_JOINERS: Final = re.compile(r"[\xa0\u1680\u2000-\u200d\u202f\u205f\u3000]")
 
 
@@ -70,11 +70,40 @@ def brief_error(text: str | None) -> str:
     return error if len(error) <= _ERROR_CHARACTERS else f"{error[:_ERROR_CHARACTERS]}…"
 
 
-def with_code(text: str) -> Markup:
-    """Escape a message as HTML, and turn its commands into ``<code>`` elements. Other backticks may be data."""
-    parts = _CODE.split(printable_prose(text))  # prose and code alternate
-    parts[1::2] = [Markup("<code>{}</code>").format(code[1:-1]) for code in parts[1::2]]
-    return Markup().join(parts)
+def with_code(advice: str, *data: str) -> Markup:
+    """Escape our own advice as HTML, and turn its commands into ``<code>`` elements.
+
+    Never use it for an error's text or other data, which a sender could make look like our advice. If the advice quotes
+    such values, pass them as ``data``, and they stay plain text.
+    """
+    parts: list[str] = []
+    position = 0
+    for command in outside_of(data, INLINE_COMMAND.pattern, advice):
+        parts += [printable(advice[position : command.start()]), _code(command[0][1:-1])]
+        position = command.end()
+    return Markup().join([*parts, printable(advice[position:])])
+
+
+def _code(command: str) -> Markup:
+    return Markup("<code>{}</code>").format(pasteable(command))
+
+
+def outside_of(data: Iterable[str], pattern: str, text: str) -> Iterator[re.Match[str]]:
+    """Yield the matches of a pattern, except those that begin inside one of the values that the text quotes."""
+    values = [value for value in data if value in text]
+    quoted = [found.span(1) for value in values for found in re.finditer(f"(?=({re.escape(value)}))", text)]
+    compiled = re.compile(pattern)
+    position = 0
+    while match := compiled.search(text, position):
+        position = match.start() + 1
+        if not any(start <= match.start() < end for start, end in quoted):
+            position = match.end()
+            yield match
+
+
+def explanation(text: str, message: DeadLetteredMessage) -> Markup:
+    """Format what a redrive says about a message. A rejection can quote the message's body, so it stays plain text."""
+    return with_code(text) if message.refusal is None else escape(printable(text))
 
 
 def relative_time(moment: float | str) -> Markup:
@@ -109,7 +138,7 @@ def row_values(row: InboxRow, settings: ConsumerSettings, *, now: float) -> dict
         state = "OVERDUE"
     elif state == "FAILED" and blocks_its_group(row, settings):
         state = "BLOCKS_ITS_GROUP"
-    return values | {"state": state_or_waiting(state, row.display.code)}
+    return values | {"state": state_or_waiting(state, row.display.code), "deletedAt": deleted_at(row)}
 
 
 def state_or_waiting(state: str, code: str | None) -> str:
@@ -122,10 +151,10 @@ FILTERS: Final = {
     "brief_error": brief_error,
     "counted": counted,
     "duration": format_duration,
+    "explanation": explanation,
     "for_clipboard": for_clipboard,
     "number": number,
     "pasteable": pasteable,
-    "prose": printable_prose,
     "sentence": sentence,
     "size": format_size,
     "typed": typed,

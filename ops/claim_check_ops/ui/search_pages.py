@@ -66,6 +66,9 @@ def _search(criteria: Mapping[str, str]) -> _Search:
         before=times.get("before"),
         receive=lambda dlq, *arguments, **options: guarded(dlq).sample(*arguments, **options),
     )
+    receiver().event_keys |= {
+        event.dlq_message_id: event.row_key for event in result.events if event.dlq_message_id and event.row_key
+    }
     functions = {(one.noun, one.name): one.function.deployed_name for one in discover().all()}
     return _Search(criteria=criteria, result=result, functions=functions, at=now)
 

@@ -21,6 +21,7 @@ from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.shell.aws import explained
 from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.ui.formats import outside_of
 
 _Item = TypeVar("_Item")
 
@@ -120,8 +121,12 @@ def once_per_form(action: Callable[[], Response | str]) -> Callable[[], Response
 
 def result_page(heading: str, text: str, *, succeeded: bool = True) -> str:
     """Render the result of an action. Any text after ``Fix:`` goes in a separate paragraph."""
-    text, _, fix = text.partition(". Fix: ")
-    return render_template("result.html", heading=heading, text=text, fix=fix, succeeded=succeeded)
+    data = [value for _, value in request.values.items(multi=True)]  # an error can quote any parameter
+    fix = ""
+    if separator := next(outside_of(data, r"\. Fix: ", text), None):
+        fix = text[separator.end() :]
+        text = text[: separator.start()]
+    return render_template("result.html", heading=heading, text=text, fix=fix, data=data, succeeded=succeeded)
 
 
 def error_page(error: Exception) -> tuple[str, int]:

@@ -34,9 +34,10 @@ from claim_check_ops.operations.dlq.uploads import is_by_name
 from claim_check_ops.operations.dlq.views import Document
 from claim_check_ops.operations.events.advice import committed_items, what_stays
 from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage
+from claim_check_ops.operations.events.row_views import deletion_note
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import counted, operator, printable
+from claim_check_ops.shell.text import counted, operator
 
 _GIVEN_UP: Final = (Status.DEAD_LETTERING, Status.DEAD_LETTERED, Status.DELETED)
 _NO_WRITE_ACCESS: Final = ("AccessDenied", "AccessDeniedException", "InsufficientPrivilege", "ReadOnlySqlTransaction")
@@ -128,7 +129,7 @@ class Deletion:
         """Choose a name for the backup file. The file isn't created until there is a message to write."""
         self.selection = selection
         self._record = {"deletedBy": operator(), "note": note}
-        self._note = printable("deleted by {deletedBy}: {note}".format_map(self._record))
+        self._note = deletion_note(note, now=now)
         self._dlq = dlq
         self.now = now
         self.copies = Path(f"deleted-{queue_name(dlq.url)}-{secrets.token_hex(4)}.jsonl")

@@ -1,4 +1,4 @@
-"""Lists dead letters: groups them by cause, says whether each group can be redriven, and finds single ones."""
+"""Lists dead letters: groups them by cause, checks a few of each group for a redrive, and finds single ones."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from functools import partial
+from functools import partial, reduce
 from typing import Final, NamedTuple
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -32,7 +32,7 @@ from claim_check_ops.operations.dlq.selecting import check_other_tenants, messag
 from claim_check_ops.operations.dlq.uploads import LOAD_GIVEN_UP, NEWER_UPLOAD, SUPERSEDED, is_by_name
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, Document, days_left, details, files_of, message_document
 from claim_check_ops.operations.events.advice import LOADED_TWICE, UPLOAD_AGAIN, committed_items
-from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import explained
 from claim_check_ops.shell.suggestions import running, running_command, suggest
@@ -189,6 +189,7 @@ class _Group:
     moved_by_sqs: int = 0
     committed_items: dict[str, int] = field(default_factory=dict)
     loads: list[DeadLetteredMessage] = field(default_factory=list)
+    are_loads_by_name: bool = True
     files: list[str] = field(default_factory=list)
     has_more_files: bool = False
     payload_bytes: int = 0
@@ -204,6 +205,15 @@ class _Group:
             self.files.append(address)
         else:
             self.has_more_files = True
+
+    @property
+    def unfinished(self) -> int:
+        return self.types.total() - self.obsolete_codes.total()
+
+    def to_check(self) -> list[DeadLetteredMessage]:
+        """Return the few messages to plan a redrive for. Each can take several requests to S3 and IAM."""
+        loads = [message for message in self.loads if why_obsolete(message) is None]  # each is listed, with advice
+        return list({message.id: message for message in self.unfinished_examples + loads}.values()) or self.examples
 
     def rank(self) -> tuple[int, str, str]:
         return -self.types.total(), self.examples[0].reason, self.examples[0].error
@@ -240,6 +250,7 @@ class Groups:
             if message.row.key not in group.committed_items and len(group.loads) < _EXAMPLES:
                 group.loads.append(message)
             group.committed_items[message.row.key] = items
+            group.are_loads_by_name &= is_by_name(self._dlq.settings, message)
         for address in files_of(self._dlq.settings, message):
             group.add_file(address)
         group.payload_bytes += message.payload_bytes
@@ -255,11 +266,12 @@ class Groups:
 
     def documents(self, command: Callable[..., str], filters: Sequence[str] = ()) -> Iterator[Document]:
         for group in sorted(self._groups.values(), key=_Group.rank):
-            planned = self.planner.plan(group.unfinished_examples or group.examples)
+            planned = self.planner.plan(group.to_check())
+            unchecked = group.unfinished - sum(why_obsolete(step.message) is None for step in planned)
             deadline = self._next_deadline(group.deadline, *(step.deadline for step in planned))
             first = planned[0].message
             stay = {step.code for step in planned if step.action == "stay"}
-            can_be_sent_back = _can_be_sent_back(planned)
+            can_be_sent_back = _can_be_sent_back(planned, unchecked=unchecked)
             location = {"error": first.code_location} if first.code_location else {}
             selection = {"reason": first.reason, **location, "cause": first.cause}
             selected = [word for name, value in selection.items() for word in (f"--{name}", value)]
@@ -269,6 +281,8 @@ class Groups:
             explained = {step.message.id for step in planned if step.is_about_uploads}
             positions = [] if is_obsolete else list(group.committed_items.values())
             loads = [message for message in group.loads if message.id not in superseded]
+            needs_advice = len(positions) > len(group.loads) or any(one.id not in explained for one in group.loads)
+            preview = command("redrive", *selected)
             replaceable = next((step.message for step in planned if suggests_replace(step)), None)
             yield {
                 "reason": first.reason,
@@ -280,7 +294,7 @@ class Groups:
                 "partlyLoadedEvents": [
                     _load_document(one, command, replaceable=one.id not in explained) for one in loads
                 ],
-                "loadAdvice": load_advice(planned[0], by_name=is_by_name(self._dlq.settings, first)),
+                "loadAdvice": load_advice(by_name=group.are_loads_by_name) if needs_advice else "",
                 "otherUploads": _about_uploads(planned),
                 "obsolete": is_obsolete,
                 "invalidPayload": first.has_invalid_payload,
@@ -295,10 +309,14 @@ class Groups:
                 "retentionLeftDays": days_left(group.expires_at, self._dlq.runtime.now()),
                 "redriveLeftDays": days_left(deadline, self._dlq.runtime.now()),
                 "canBeSentBack": can_be_sent_back,
+                "checked": len(planned),
+                "checkedAndStaying": sum(step.action == "stay" for step in planned),
+                "unchecked": unchecked,
                 "why": sorted(stay.union(group.obsolete_codes)),
                 "selection": selection,
                 "examples": {example.id: example.event_id for example in group.examples[:NAMES_SHOWN]},
-                "next": command("show", first.id) if can_be_sent_back == "no" else command("redrive", *selected),
+                "next": command("show", first.id) if can_be_sent_back == "no" else preview,
+                "preview": preview,
                 "replace": None if replaceable is None else command("replace", replaceable.id, "FILE"),
             }
 
@@ -319,14 +337,17 @@ def _load_document(message: DeadLetteredMessage, command: Callable[..., str], *,
 
 
 def _about_uploads(planned: Sequence[Planned]) -> list[str]:
-    by_code: dict[str, list[Planned]] = defaultdict(list)
+    by_advice: dict[str, list[Planned]] = defaultdict(list)
     for step in planned:
         if step.is_about_uploads:
-            by_code[f"{step.action} {step.code}"].append(step)
-    return [
-        f"{', '.join(step.message.event_id or step.message.id for step in steps[:NAMES_SHOWN])}: {steps[0].text}."
-        for steps in by_code.values()
-    ]
+            by_advice[without_values(step.text)].append(step)
+    lines = []
+    for steps in by_advice.values():
+        named = steps[:NAMES_SHOWN]
+        names = ", ".join(step.message.event_id or step.message.id for step in named)
+        more = f", and {len(steps) - len(named)} more" if len(steps) > len(named) else ""
+        lines.append(f"{names}{more}: {reduce(common_text, (step.text for step in steps))}.")
+    return lines
 
 
 def suggests_replace(step: Planned) -> bool:
@@ -335,16 +356,15 @@ def suggests_replace(step: Planned) -> bool:
     return not step.is_about_uploads and (is_lost or may_need_another_file(message))
 
 
-def _can_be_sent_back(planned: Sequence[Planned]) -> str:
+def _can_be_sent_back(planned: Sequence[Planned], *, unchecked: int) -> str:
+    """Return what holds for the whole group, so ``yes`` and ``no`` need every message to have been checked."""
     staying = sum(step.action == "stay" for step in planned)
     if staying == len(planned):
-        return "no"
-    return "some" if staying else "yes"
+        return "unknown" if unchecked else "no"
+    return "some" if staying or unchecked else "yes"
 
 
-def load_advice(step: Planned, *, by_name: bool) -> str:
-    if step.is_about_uploads:
-        return ""
+def load_advice(*, by_name: bool) -> str:
     return UPLOAD_AGAIN if by_name else LOADED_TWICE
 
 
@@ -386,19 +406,31 @@ def group_facts(document: Document) -> Iterator[str]:
     if document["obsolete"]:
         yield f"A redrive sends nothing, and deletes the obsolete messages{why}."
         return
-    verdict = {"yes": "Can be redriven", "some": "Some can be redriven", "no": "Cannot be redriven"}
-    obstacles = set(document["why"]) - {ALREADY_COMPLETED, REPLACED}
-    if obstacles != set(document["why"]):  # the JSON says "yes", because a redrive leaves none behind
-        verdict["yes"] = verdict["some"]
-    if obstacles <= {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}:  # the operator can name these
-        verdict["no"] = "Held back"
     depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
     if depends_on_settings:
         why = f" with the consumer's current settings{why}"
     days = document["redriveLeftDays"]
+    is_too_late = document["canBeSentBack"] == "no" and ErrorCode.MISSING_PAYLOAD in document["why"]
     expiry = ""
-    if days is not None and days > 0 and ErrorCode.MISSING_PAYLOAD not in document["why"]:
+    if days is not None and days > 0 and not is_too_late:
         expiry = f" Retention ends in {format_duration(days * DAY_SECONDS)}."
-    yield f"{verdict[document['canBeSentBack']]}{why}.{expiry}"
+    rest = f" The preview checks the other {document['unchecked']:,}." if document["unchecked"] else ""
+    yield f"{_verdict(document)}{why}.{rest}{expiry}"
     if depends_on_settings:
         yield "To accept another producer's messages, change the consumer's ForeignMessages, deploy, and redrive."
+
+
+def _verdict(document: Document) -> str:
+    obstacles = set(document["why"]) - {ALREADY_COMPLETED, REPLACED}
+    is_held_back = obstacles <= {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}  # the operator can name these
+    if document["unchecked"]:
+        staying = document["checkedAndStaying"]
+        lead = f"Of the {document['checked']} that were checked"
+        if not staying:
+            may_be_obsolete = document["why"] or document["otherUploads"]
+            return f"{lead}, {'a redrive would leave none behind' if may_be_obsolete else 'all can be redriven'}"
+        return f"{lead}, {staying} {'would be held back' if is_held_back else 'cannot be redriven'}"
+    if document["canBeSentBack"] == "no":
+        return "Held back" if is_held_back else "Cannot be redriven"
+    has_obsolete = obstacles != set(document["why"])  # the JSON says "yes", because a redrive leaves none behind
+    return "Some can be redriven" if has_obsolete or document["canBeSentBack"] == "some" else "Can be redriven"

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
-from typing import Any, Final, Literal
+from functools import reduce
+from typing import Any, Final, Literal, NamedTuple
 
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ErrorCode
 from claim_check.inbox import InboxReader, InboxRow, Status
 from claim_check.messages.delivery import is_fifo
 from claim_check_ops.operations.dlq.order import Place, can_lose_order, overtaking, unread_places
+from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import (
     AT_LIMIT,
     ArchiveSource,
@@ -27,7 +29,7 @@ from claim_check_ops.operations.events.attempts import Baseline, CrashWatch, has
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import camel_case, counted, format_duration, format_size
+from claim_check_ops.shell.text import camel_case, common_text, counted, format_duration, format_size
 
 Outcome = Literal["open", "completed", "failed"]
 
@@ -178,6 +180,11 @@ class Report:
     @property
     def failed(self) -> list[Moved]:
         return [copy for copy in self.moved if copy.outcome == "failed"]
+
+    @property
+    def names(self) -> set[str]:
+        """The event IDs and FIFO groups that the report's sentences can quote. A sender chooses them freely."""
+        return set(filter(None, [*(copy.message_id for copy in self.moved), *(place.group for place in self.places)]))
 
     def out_of_order(self) -> list[str]:
         sent = {copy.sqs_message_id for copy in self.moved if is_fifo(copy.queue)}
@@ -332,11 +339,23 @@ class Accounts:
 # --- The report in words ---------------------------------------------------------------------------------------------
 
 
-def by_cause(stayed: Sequence[Stayed]) -> list[list[Stayed]]:
-    groups: dict[tuple[str, str], list[Stayed]] = {}
-    for entry in stayed:
+class Cause(NamedTuple):
+    """Messages that aren't sent for one reason. ``text`` has "…" where their explanations differ."""
+
+    code: str
+    text: str
+    messages: list[DeadLetteredMessage]
+
+
+def by_cause(unsent: Iterable[Stayed | Planned]) -> list[Cause]:
+    groups: dict[tuple[str, str], list[Stayed | Planned]] = {}
+    for entry in unsent:
         groups.setdefault((entry.code, without_values(entry.text)), []).append(entry)
-    return sorted(groups.values(), key=len, reverse=True)
+    causes = [
+        Cause(code, reduce(common_text, (one.text for one in entries)), [one.message for one in entries])
+        for (code, _), entries in groups.items()
+    ]
+    return sorted(causes, key=lambda cause: -len(cause.messages))
 
 
 def report_lines(report: Report, verb: Verb = "redrive") -> list[str]:

@@ -18,13 +18,19 @@ from claim_check.states.query import idempotency_keys
 
 MAX_ROWS: Final = 10_000
 
+NO_TENANT: Final = "-"
+
 END_OF_TIME: Final = 2.0**33
 """A far-future timestamp that both DynamoDB and PostgreSQL accept as the upper bound of `completed_rows`."""
 
 
 def tenant_of(row: InboxRow) -> str:
-    """Return a row's tenant. An erased row has no tenant field, so its tenant is read from the key."""
-    return row.tenant_id or row.key.partition("#")[2].partition("#")[0]
+    """Return a row's tenant. An erased row has no tenant field, so its tenant is read from the key.
+
+    The key of a rejected message has no tenant, so the result can be `NO_TENANT`.
+    """
+    tenant, has_tenant, _ = row.key.partition("#")[2].partition("#")
+    return row.tenant_id or (tenant if has_tenant else NO_TENANT)
 
 
 class EventIds:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import asdict
+from datetime import datetime
 from typing import Any, Final
 
 from claim_check.errors import ConsumeError
@@ -13,8 +15,9 @@ from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.object_keys import key_hash
 from claim_check_ops.operations.events.advice import committed_items
 from claim_check_ops.operations.events.dead_letters import redacted
-from claim_check_ops.shell.text import camel_case, format_size, iso
+from claim_check_ops.shell.text import camel_case, format_size, iso, operator, printable
 
+_DELETION: Final = re.compile(r"deleted by \S+ at (?P<time>[\d-]+T[\d:]+Z): ")
 _TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
 _NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
 _LABELS: Final = {
@@ -64,6 +67,21 @@ def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
     }
 
 
+def deletion_note(note: str, *, now: float) -> str:
+    """Return what the row of a deleted dead letter records.
+
+    The time is in the text, because ``updated_at`` must stay that of the failure. Otherwise, a producer that has
+    published the event again in the meantime would take the deletion for the outcome of its new message.
+    """
+    return printable(f"deleted by {operator()} at {iso(now)}: {note}")
+
+
+def deleted_at(row: InboxRow) -> float | None:
+    """Return when an operator deleted a row's dead letter, if the row records that."""
+    noted = _DELETION.match(row.display.text or "") if row.status is Status.DELETED else None
+    return datetime.fromisoformat(noted["time"]).timestamp() if noted else None
+
+
 def state_in_words(row: InboxRow, *, now: float) -> str:
     if row.version_error:
         return f"{row.display.state} (unknown to this version)"
@@ -81,6 +99,8 @@ def row_facts(row: InboxRow, *, now: float) -> dict[str, object]:
     if values["state"] == "SKIPPED":
         values["lastCode"] = None
         labels = _LABELS | {"lastMessage": "note"}
+    elif row.status is Status.DELETED:
+        labels = _LABELS | {"updatedAt": "last attempt"}
     return {label: values[name] or None for name, label in labels.items()}
 
 

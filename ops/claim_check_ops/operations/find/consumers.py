@@ -24,8 +24,9 @@ from claim_check_ops.operations.dlq.uploads import SUPERSEDED, once_per_of, verd
 from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.events.advice import committed_items, how_to_finish
 from claim_check_ops.operations.events.dead_letters import COMPLETED
-from claim_check_ops.operations.events.lookup import tenant_of
+from claim_check_ops.operations.events.lookup import NO_TENANT, tenant_of
 from claim_check_ops.operations.events.originals import address_of, location_with, object_of_message, object_of_row
+from claim_check_ops.operations.events.row_views import deleted_at
 from claim_check_ops.operations.find.results import LEFT_DLQ, FoundEvent, Gap, GapKind, is_named
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
@@ -254,10 +255,10 @@ class Describer:
         is_replaced = decision is None and row.awaits_replacement
         event = FoundEvent(
             place=self.place,
-            time=row.updated_at,
+            time=max(row.updated_at, deleted_at(row) or 0.0),
             first_seen_at=row.first_seen_at,
             state=decision or row.display.label,
-            tenant_id=row.tenant_id or (tenant_of(row) if decision else None),
+            tenant_id=row.tenant_id or (tenant_of(row) if decision and tenant_of(row) != NO_TENANT else None),
             event_type=row.event_type,
             event_id=row.message_id,
             size=row.payload_bytes,

@@ -150,6 +150,11 @@ class SearchResult:
         return not any(gap.kind in {"failed", "cut"} for gap in self.gaps)
 
     @property
+    def may_be_unreadable(self) -> bool:
+        """Whether a dead letter could be a match, but lacks the ID or the tenant that would tell."""
+        return any(gap.kind in {"no id", "no tenant"} for gap in self.caveats)
+
+    @property
     def partial_loads(self) -> list[str]:
         """Advice for partly loaded events. It depends on whether uploading a file again resumes the same event."""
         sentences = []

@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Literal
 
 from claim_check.errors import ErrorCode
+from claim_check_ops.operations.status.facts import MAX_ROWS
 from claim_check_ops.shell.text import camel_case, counted, format_duration, without_fix
 
 State = Literal["unhealthy", "unknown", "healthy"]
@@ -111,6 +112,10 @@ class Component:
         messages = (self.dead or 0) + (self.waiting or 0)
         return -problems, self.state == "healthy", -len(self.findings), -messages, self.name
 
+    def count_text(self, count: int) -> str:
+        """Format ``waiting`` or ``dead``. An outbox's rows are counted only up to a limit."""
+        return f"{count:,}+" if self.kind == "outbox" and count >= MAX_ROWS else f"{count:,}"
+
     def document(self) -> dict[str, Any]:
         values = {name: value for name, value in asdict(self).items() if name not in {"findings", "worker"}}
         return {"state": self.state, **camel_case(values)}
@@ -118,7 +123,7 @@ class Component:
     def __str__(self) -> str:
         numbers = []
         if self.waiting:
-            numbers.append(f"{self.waiting} waiting")
+            numbers.append(f"{self.count_text(self.waiting)} waiting")
         if self.oldest_seconds:
             numbers.append(f"oldest {format_duration(self.oldest_seconds)}")
         if self.in_per_minute:

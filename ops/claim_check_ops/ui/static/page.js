@@ -26,7 +26,7 @@ document.addEventListener("keydown", event => {
 one("[role=search]").addEventListener("submit", () => say("Searching…"))
 addEventListener("pagehide", () => say(""))
 
-// A redrive uses the limits from its preview, so changing a limit requires a new preview.
+// The estimate and the command are for the previewed limits, so changing a limit requires a new preview.
 one("#limits")?.addEventListener("input", () => one("#start").setAttribute("disabled", ""))
 
 // --- Selection: checkboxes on this page, and hidden fields for those on other pages ---

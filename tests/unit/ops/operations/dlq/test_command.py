@@ -381,7 +381,8 @@ def test_delete_marks_inbox_rows_as_deleted_and_reports_unseen_messages(
     ids = ("--id", first.message_id, "--id", last.message_id)
     assert command.run("delete", *ids, "--note", "why", "--go", "--json", code=1)["unseen"] == 5
     (row,) = (one for one in world.table.rows.values() if one.last_code == "Deleted")
-    assert (row.message_id, row.last_message) == (first.message_id, f"deleted by {operator()}: why")
+    assert row.message_id == first.message_id
+    assert row.last_message == f"deleted by {operator()} at 2026-07-06T10:15:30Z: why"
     assert row.ttl <= world.clock.now() + 86_400
     world.clock.sleep(301)  # SQS would drop the same event as a duplicate
     world.send(first, group="g-0")
