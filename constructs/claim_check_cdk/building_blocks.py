@@ -22,7 +22,12 @@ from claim_check_cdk.buckets.buckets import (
     refuse_unconditional_writes,
 )
 from claim_check_cdk.policies.service_access import grant_queue, with_key
-from claim_check_cdk.queues.queue_arguments import QueueArguments, has_plain_consumer, receives_for_outage
+from claim_check_cdk.queues.queue_arguments import (
+    QueueArguments,
+    has_library_consumer,
+    has_plain_consumer,
+    receives_for_outage,
+)
 from claim_check_cdk.queues.retained_for_queues import PlannedQueue, RetainedForQueues, RetentionTerms
 from claim_check_cdk.retention_plan import RetentionPlan
 from claim_check_cdk.rules.parts import apply_rules
@@ -56,6 +61,7 @@ __all__ = [
     "grant_objects",
     "grant_queue",
     "grant_read_encryption",
+    "has_library_consumer",
     "has_plain_consumer",
     "is_imported",
     "known_seconds",

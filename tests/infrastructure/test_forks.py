@@ -103,7 +103,7 @@ def test_the_fork_has_the_same_template_and_acknowledgments_as_the_package(fork)
         ({}, {}, ("Queue/Queue", "MessageRetentionPeriod", {"Ref": "AWS::StackName"}), "payload-retention"),
         ({}, {}, ("Bucket/Bucket", "LifecycleConfiguration.Rules.0.ExpirationInDays", 38), "payload-retention"),
         ({"retention": days(5), "dead_letter_retention": days(4)}, {}, None, "dead-letter-queue"),
-        ({"retention": cdk.Duration.hours(1)}, {}, None, "message-retention"),
+        ({"retention": cdk.Duration.minutes(30)}, {}, None, "message-retention"),
         ({"visibility_timeout": cdk.Duration.minutes(5)}, {}, None, "visibility-too-short"),
     ],
 )

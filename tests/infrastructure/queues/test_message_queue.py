@@ -347,9 +347,32 @@ def test_a_pipeline_names_the_function_timeout_that_its_queue_needs(is_imported)
         without_function(stack, queue=MessageQueue(stack, "Queue", queue=queue, **options))
         return errors_of(stack, ".*")
 
-    (error,) = errors()
+    (error,) = errors() if is_imported else errors(function_timeout=cdk.Duration.minutes(1))
     assert "function_timeout=Duration.seconds(180)" in error
     assert errors(function_timeout=cdk.Duration.seconds(180)) == []
+
+
+def source_queue_of(stack: cdk.Stack) -> dict[str, Any]:
+    (source,) = (one for one in resources(Template.from_stack(stack), "AWS::SQS::Queue").values() if "QueueName" in one)
+    return source
+
+
+@pytest.mark.parametrize("fifo", [None, FifoOptions(on_poison="dead-letter"), FifoOptions(on_poison="block")], ids=str)
+@pytest.mark.parametrize("seconds, visibility", [(None, 1080), (900, 5400), (45, 360)])
+def test_a_default_queue_suits_its_pipeline_and_is_never_shortened(fifo, seconds, visibility) -> None:
+    stack = new_stack()
+    queue = MessageQueue(make_stack("Stateful", app=stack.node.root), "Queue", fifo=fifo)
+    timeout = seconds and cdk.Duration.seconds(seconds)
+    pipeline = without_function(stack, queue=queue, timeout=timeout)
+    assert pipeline.consumer_environment()["CLAIM_CHECK_VISIBILITY_SECONDS"] == str(visibility)
+    assert source_queue_of(cdk.Stack.of(queue))["VisibilityTimeout"] == visibility
+
+
+@pytest.mark.parametrize("minutes, count", [(15, 57), (30, 31), (180, 7)])
+def test_a_queue_alone_chooses_a_receive_count_that_fits_its_retention(minutes, count) -> None:
+    stack = new_stack()
+    MessageQueue(stack, "Queue", function_timeout=cdk.Duration.minutes(minutes))
+    assert source_queue_of(stack)["RedrivePolicy"]["maxReceiveCount"] == count
 
 
 @pytest.mark.parametrize("minutes, hours", [(30, 3), (90, 9), (180, 12)])

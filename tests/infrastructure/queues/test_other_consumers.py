@@ -58,9 +58,9 @@ def test_five_receives_are_accepted_without_a_warning(stack, fifo):
 
 
 def test_a_message_that_would_expire_first_is_an_error(stack):
-    MessageQueue(stack, "Orders", fifo=FIFO, function_timeout=TIMEOUT, retention=cdk.Duration.days(4))
+    MessageQueue(stack, "Orders", fifo=FIFO, function_timeout=TIMEOUT, retention=cdk.Duration.hours(4))
     (error,) = errors_of(stack, "message-retention")
-    assert "220 x 3600 s" in error
+    assert "5 x 3600 s" in error
 
 
 @pytest.mark.parametrize("count, delay, fails", [(959, 0, False), (960, 0, True), (959, 360, True)])
