@@ -24,6 +24,11 @@ def planned(options: str) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.parametrize("options, share", [("", 1), ("--consumers 4", 0), ("--consumers 4 --inline 1", 1)])
+def test_small_payloads_go_to_s3_by_default_only_behind_a_topic(options: str, share: int) -> None:
+    assert planned(f"--rate 1 --payload 1kB {options}")["inlineShare"] == share
+
+
 def test_costs_of_one_gib_payloads_match_a_manual_calculation() -> None:
     found = planned("--rate 0.5 --payload 1GiB --retention-days 73")
     assert found["messagesPerMonth"] == 1_314_000
@@ -165,7 +170,8 @@ def test_output_omits_the_compression_note_if_the_inbox_compresses_nothing(optio
 
 
 @pytest.mark.parametrize(
-    "options", ["--rate 1000 --groups 20", "--rate 5 --payload 1.4kB --consumers 2", "--rate 0.5 --batch-size 10"]
+    "options",
+    ["--rate 1000 --groups 20", "--rate 5 --payload 1.4kB --consumers 2 --inline 1", "--rate 0.5 --batch-size 10"],
 )
 def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
     lines = CliRunner().invoke(app, ["plan", *options.split()], env={"COLUMNS": "80"}).stdout.splitlines()
