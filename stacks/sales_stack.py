@@ -55,6 +55,7 @@ class SalesStack(Stack):
             handler="claim_check_examples.sales:handle",
             handler_package=HANDLER_PACKAGE,
             store=PostgresStore(secret),
+            max_concurrency=min(settings.max_concurrency, 10),  # each invocation needs a database connection
             retry_for=settings.retry_for,
             retention=settings.retention,
             dead_letter_retention=settings.dead_letter_retention,

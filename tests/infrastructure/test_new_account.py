@@ -62,7 +62,7 @@ def test_every_stack_can_be_deployed_to_a_new_account(stacks) -> None:
         assert [setting for setting in RESERVING if setting in text] == [], name
 
 
-def test_each_consumer_in_the_development_app_fits_the_lambda_concurrency_quota_of_a_new_account(
+def test_each_consumer_in_the_development_app_takes_at_most_half_the_concurrency_of_a_new_account(
     development: Path,
 ) -> None:
     limits = [
@@ -71,7 +71,7 @@ def test_each_consumer_in_the_development_app_fits_the_lambda_concurrency_quota_
         for mapping in of_type(resources, "AWS::Lambda::EventSourceMapping")
         if "StartingPosition" not in mapping["Properties"]
     ]
-    assert max(limits) <= CONCURRENCY
+    assert max(limits) <= CONCURRENCY // 2
 
 
 def test_disposable_buckets_are_emptied_when_their_stack_is_deleted(tmp_path: Path) -> None:
