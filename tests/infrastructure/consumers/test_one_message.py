@@ -1,14 +1,18 @@
 """Each invocation gets one message, unless an argument asks for threads."""
 
+import inspect
 import json
 import re
+from decimal import Decimal
 
+import pydantic
 import pytest
 from aws_cdk import CfnParameter, Duration, Size
 from aws_cdk import aws_secretsmanager as secretsmanager
 from aws_cdk.assertions import Template
 
 from claim_check.settings import WORKER_OUTPUT, ConsumerSettings, IngestSettings
+from claim_check.testing import run
 from claim_check_cdk import (
     ClaimCheckPipeline,
     FifoOptions,
@@ -17,6 +21,7 @@ from claim_check_cdk import (
     S3Ingest,
     WebhookDelivery,
 )
+from claim_check_cdk.consumers import props
 from tests.support.fargate import add_worker, make_service
 from tests.support.templates import imported_vpc, make_function, new_stack, only, resources
 
@@ -149,6 +154,28 @@ def test_each_invocation_counts_as_one_connection():
 def test_the_function_is_sized_for_one_payload():
     template = template_of(pipeline, payload_access="memory", max_payload=Size.gibibytes(1))
     assert only(template, "AWS::Lambda::Function")["MemorySize"] == 192 + 1024
+
+
+class Line(pydantic.BaseModel):
+    sku: str
+    quantity: int
+    price: Decimal
+
+
+def test_the_documented_expansion_factor_leaves_room_to_parse_a_large_order():
+    factor = int(re.search(r"expansion_factor:.*?(?:use|about) (\d+)", inspect.getsource(props), re.DOTALL)[1])
+    lines = [{"sku": str(number % 999), "quantity": 1, "price": 2} for number in range(550_000)]
+    order = json.dumps(lines, separators=(",", ":")).encode()
+    template = template_of(pipeline, payload_access="memory", max_payload=Size.mebibytes(20), expansion_factor=factor)
+    # With the default payload_access, the library checks what parsing needs, instead of running out of memory.
+    result = run(
+        lambda message, _: message.parse(list[Line]),
+        order,
+        content_type="application/json",
+        memory_size_mib=only(template, "AWS::Lambda::Function")["MemorySize"],
+        interruptions=0,
+    )
+    assert (len(order) // 10**6, result.error) == (19, None)
 
 
 def test_the_fix_for_too_little_memory_does_not_suggest_fewer_than_one_record():
