@@ -347,7 +347,7 @@ def test_outbox_commands_work_with_their_documented_policies(shop, page, operato
         shop.aws.dynamodb.put_item(TableName=table, Item=failed)
     rights = page.of_command(OTHER, "outbox list")
     first, second = (row["key"] for row in operator(rights).run("outbox list")["rows"])
-    operator(rights).run(f"outbox discard {first}")
+    operator(rights).run(f"outbox discard {first} --go")
     operator(rights, page.of_command(OTHER, "outbox retry")).run(f"outbox retry {second}")
 
 
@@ -381,7 +381,7 @@ def test_webhooks_commands_work_with_their_documented_policies(page, operator, d
     for options, types in {"": "all event types", "--type A --type B": "only these event types: A, B"}.items():
         done = adder.attempt(f"webhooks add acme {endpoint['url']} --id erp {options}")
         assert (done.returncode, done.stderr) == (0, f"Endpoint erp now receives {types}\n")
-    run("webhooks remove", "acme erp")
+    run("webhooks remove", "acme erp --go")
     assert run("webhooks list")["endpoints"] == []
 
 

@@ -273,10 +273,10 @@ def decide(account, pipeline):
     retried = account.random.choice(events)
     key = row_key(pipeline, *retried)
     (other,) = set(PIPELINES) - {pipeline}
-    account.check(set(), "outbox", "discard", key, "--outbox", other, code=1)
+    account.check(set(), "outbox", "discard", key, "--go", "--outbox", other, code=1)
     account.check(items(["outbox"], pipeline, [retried]), "outbox", "retry", key, "--outbox", pipeline)
     events.remove(retried)
-    account.check(items(["outbox"], pipeline, events), "outbox", "discard", "--all", "--yes", "--outbox", pipeline)
+    account.check(items(["outbox"], pipeline, events), "outbox", "discard", "--all", "--go", "--outbox", pipeline)
 
 
 def erase(account, stack, tenant, event):

@@ -128,7 +128,7 @@ def test_expired_row_fails_and_discarding_it_unblocks_its_group(
     assert [row["key"] for row in json.loads(listed.output)["rows"]] == [key]
     refused = CliRunner().invoke(app, ["outbox", "retry", key])
     assert (refused.exit_code, refused.output.splitlines()[0]) == (1, f"{key}: too old")
-    assert CliRunner().invoke(app, ["outbox", "discard", key]).exit_code == 0
+    assert CliRunner().invoke(app, ["outbox", "discard", key, "--go"]).exit_code == 0
 
     def sent() -> bool:
         sweep(orders)

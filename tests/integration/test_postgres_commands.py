@@ -184,7 +184,7 @@ def test_failed_outbox_messages_can_be_retried_or_discarded(place: Place) -> Non
     database(place.url).execute(b"UPDATE claim_check.outbox SET state = 'FAILED', last_code = 'MissingPayload'")
     assert place.job() == [(None, "failed", 0, "MissingPayload")]
     rows = {one["messageId"]: one["key"] for one in json.loads(place.run("outbox", "list", "--json"))["rows"]}
-    place.run("outbox", "discard", rows["upload-2"])
+    place.run("outbox", "discard", rows["upload-2"], "--go")
     place.run("outbox", "retry", rows["upload-1"])
     assert place.run("outbox", "list") == "No message has failed permanently.\n"
     place.publish("upload-1")

@@ -101,8 +101,11 @@ def test_working_endpoint_gets_the_event_and_failing_endpoint_records_attempts(
         assert "No delivery has" in run_command(embedded_aws, "webhooks", "show", TENANT, "typo", **variables).stdout
         (one,) = run("webhooks", "list", "--failing")["endpoints"]
         assert (one["id"], one["failures"], one["lastAnswer"]) == ("down", 3, "503")
-        assert run_command(embedded_aws, "webhooks", "remove", TENANT, "down", **variables).returncode == 0
-        assert run_command(embedded_aws, "webhooks", "remove", TENANT, "down", **variables).returncode == 1
+        remove = ("webhooks", "remove", TENANT, "down")
+        preview = run_command(embedded_aws, *remove, **variables)
+        assert (preview.returncode, "add --go" in preview.stdout) == (1, True)
+        assert run_command(embedded_aws, *remove, "--go", **variables).returncode == 0
+        assert run_command(embedded_aws, *remove, "--go", **variables).returncode == 1
         assert sum(run("erase", "--tenant", TENANT, "--stack", "Shop", "--go")["deleted"].values()) > 0
         assert run("webhooks", "list")["endpoints"] == []
 

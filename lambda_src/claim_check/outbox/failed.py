@@ -62,9 +62,13 @@ class FailedRows:
         pending = replace(row, state="PENDING", attempts=0, due_at=0.0, updated_at=now)
         return "retried" if self._store.replace_failed(pending, self._runtime) else "not failed"
 
+    def discardable(self, key: str) -> OutboxRow | Decided:
+        """Return the row that `discard` would discard, or else the reason why it wouldn't."""
+        return self._row(key, "FAILED")
+
     def discard(self, key: str) -> Decided:
         """Discard a failed row, so that it's never sent and its FIFO group continues without it."""
-        row = self._row(key, "FAILED")
+        row = self.discardable(key)
         if not isinstance(row, OutboxRow):
             return row
         now = self._runtime.now()

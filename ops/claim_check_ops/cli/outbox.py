@@ -9,9 +9,11 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
 import typer
+from rich.table import Table
 
 from claim_check.aws import wiring
 from claim_check.outbox.failed import Decided, FailedRows
+from claim_check.outbox.rows import OutboxRow
 from claim_check.outbox.sweep import Sweep
 from claim_check.settings import RelaySettings
 from claim_check_ops.cli.targets import OutboxTarget, with_option_groups
@@ -19,6 +21,8 @@ from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.components import Outbox
 from claim_check_ops.operations import outbox
 from claim_check_ops.shell import terminal
+from claim_check_ops.shell.account_label import name_account
+from claim_check_ops.shell.options import DryRun
 from claim_check_ops.shell.process import health
 from claim_check_ops.shell.signals import stopped_by_signals
 from claim_check_ops.shell.terminal import WRONG_USE, AsJson, exit_codes
@@ -26,6 +30,8 @@ from claim_check_ops.shell.text import counted, format_duration
 
 _PENDING_ROWS: Final = 1000
 """The maximum number of pending rows that ``outbox list`` reads to count the messages that are being retried."""
+
+_HEADINGS: Final = ("key", "state", "reason", ">attempts", ">age", "next attempt", "event", "type", "group")
 
 OpenState = Literal["FAILED", "PENDING"]
 
@@ -55,8 +61,7 @@ def list_rows(
         pending = list(islice(failed.rows("PENDING"), _PENDING_ROWS)) if state == "FAILED" else []
     retried = [row for row in pending if row.last_code]
     rows = [outbox.row_document(row) for row in found[:limit]]
-    headings = ("key", "state", "reason", ">attempts", ">age", "next attempt", "event", "type", "group")
-    listing = terminal.table(None, headings, map(_cells, rows)) if rows else f"There are no {state.lower()} messages."
+    listing = terminal.table(None, _HEADINGS, map(_cells, rows)) if rows else f"There are no {state.lower()} messages."
     is_complete = len(found) <= limit
     more = [] if is_complete else ["There are more messages. To see them, raise --limit."]
     if retried and not rows:
@@ -107,24 +112,24 @@ def discard(
     *,
     keys: Keys = None,
     every: Annotated[bool, typer.Option("--all", help="All failed rows.")] = False,
-    yes: Annotated[bool, typer.Option("--yes", help="With --all, do not ask for confirmation.")] = False,
+    dry_run: DryRun = True,
     target: OutboxTarget,
     as_json: AsJson = False,
 ) -> None:
-    """Discard failed messages: they are never sent, and their message groups continue without them.
+    """Discard failed messages, so that they are never sent. Without --go, list them.
 
-    This acts at once, with no dry run, and deletes any inline payloads.
+    Their message groups continue without them, and any inline payloads are deleted.
 
-    Exits with 0 if all were discarded, 1 if some were not, and 2 on a usage or AWS error.
+    Exits with 0 if all were discarded, 1 if some were not, even in a preview, and 2 on a usage or AWS error.
     """
     _check_selection(keys, every=every)
     with exit_codes(failed=WRONG_USE):
         failed = _failed_rows(target)
         keys = keys or outbox.keys_in_group_order(failed.rows())
-        if every and keys and not yes:
-            _confirm_discarding(len(keys))
-        decided = outbox.discard(failed, keys)
-    _show_decisions(decided, as_json=as_json)
+        if dry_run:
+            _preview_discarding({key: failed.discardable(key) for key in keys}, as_json=as_json)
+        else:
+            _show_decisions(outbox.discard(failed, keys), as_json=as_json)
 
 
 @app.command()
@@ -152,7 +157,9 @@ def relay(
 
 
 def _failed_rows(target: Target) -> FailedRows:
-    return outbox.open_outbox(discover().one(Outbox, target).settings)
+    component = discover().one(Outbox, target)
+    name_account(component.function.role or "")
+    return outbox.open_outbox(component.settings)
 
 
 def _check_selection(keys: Sequence[str] | None, *, every: bool) -> None:
@@ -160,22 +167,29 @@ def _check_selection(keys: Sequence[str] | None, *, every: bool) -> None:
         raise typer.BadParameter("name the keys of rows, or use --all", param_hint="KEY")
 
 
-def _show_decisions(decided: Mapping[str, Decided], *, as_json: bool) -> None:
+def _decision_lines(decided: Mapping[str, Decided]) -> list[str]:
     lines = [f"{key}: {what}" for key, what in decided.items()] or ["There are no failed messages."]
-    lines += [meaning for what, meaning in outbox.MEANINGS.items() if what in decided.values()]
-    terminal.show({"rows": decided}, *lines, as_json=as_json)
+    return lines + [meaning for what, meaning in outbox.MEANINGS.items() if what in decided.values()]
+
+
+def _show_decisions(decided: Mapping[str, Decided], *, as_json: bool) -> None:
+    terminal.show({"rows": decided}, *_decision_lines(decided), as_json=as_json)
     if not set(decided.values()) <= outbox.DONE:
         raise typer.Exit(terminal.FAILED)
 
 
-def _confirm_discarding(count: int) -> None:
-    try:
-        confirmed = typer.confirm(f"Discard {counted(count, 'message')}? A discarded message is never sent.", err=True)
-    except typer.Abort:
-        terminal.warn("Nothing was discarded: there was no answer. Fix: in a script, add --yes")
-        raise
-    if not confirmed:
-        raise typer.Abort
+def _preview_discarding(found: Mapping[str, OutboxRow | Decided], *, as_json: bool) -> None:
+    """List what would be discarded. Exit with 1 if anything is selected, so that a script notices a missing --go."""
+    rows = [outbox.row_document(row) for row in found.values() if isinstance(row, OutboxRow)]
+    others = {key: what for key, what in found.items() if not isinstance(what, OutboxRow)}
+    parts: list[Table | str] = [*_decision_lines(others)] if others or not rows else []
+    if rows:
+        advice = f"Nothing was discarded. To discard {counted(len(rows), 'message')} for good, add --go."
+        parts = [terminal.table(None, _HEADINGS, map(_cells, rows)), *parts, advice]
+    outcomes = {key: others.get(key, "would be discarded") for key in found}
+    terminal.show({"dryRun": True, "rows": outcomes}, *parts, as_json=as_json)
+    if found:
+        raise typer.Exit(terminal.FAILED)
 
 
 def _cells(row: dict[str, Any]) -> tuple[object, ...]:

@@ -11,6 +11,8 @@ from claim_check_ops.discovery.catalog import discover
 from claim_check_ops.discovery.components import Webhooks
 from claim_check_ops.operations import webhooks
 from claim_check_ops.shell import terminal
+from claim_check_ops.shell.account_label import name_account
+from claim_check_ops.shell.options import DryRun
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import WRONG_USE, AsJson, exit_codes
 
@@ -21,6 +23,8 @@ _NO_DELIVERY: Final = (
     "No delivery has been attempted to the tenant's current endpoints for this ID. If the event isn't still in the "
     "queue, check the ID: a CloudEvent's is source#id."
 )
+
+_HEADINGS: Final = ("tenant", "id", "url", "event types", "breaker", ">failures", "last response", "at")
 
 _Tenant = Annotated[str, typer.Argument(help="Tenant that the endpoint belongs to.")]
 
@@ -50,8 +54,7 @@ def list_endpoints(
         text = "No endpoints are failing." if failing else "There are no endpoints."
         terminal.show({"endpoints": []}, text, as_json=as_json)
         return
-    headings = ("tenant", "id", "url", "event types", "breaker", ">failures", "last response", "at")
-    table_of_endpoints = terminal.table(None, headings, (document.values() for document in documents))
+    table_of_endpoints = terminal.table(None, _HEADINGS, (document.values() for document in documents))
     terminal.show({"endpoints": documents}, table_of_endpoints, as_json=as_json)
 
 
@@ -121,16 +124,24 @@ def remove(
     tenant: _Tenant,
     endpoint_id: Annotated[str, typer.Argument(help="Endpoint ID, as printed by `list`.", metavar="ID")],
     *,
+    dry_run: DryRun = True,
     target: WebhooksTarget,
 ) -> None:
-    """Remove an endpoint at once, with no dry run. Events still waiting for it are not delivered.
+    """Remove an endpoint, so that events still waiting for it are not delivered. Without --go, show the endpoint.
 
-    Exits with 0 on success, 1 if the endpoint doesn't exist or on an AWS error, and 2 on a usage error.
+    Exits with 0 if the endpoint was removed, 1 if it was not, even in a preview, and 2 on a usage error.
     """
     with exit_codes():
         consumer = discover().one(Webhooks, target)
-        removed = webhooks.remove_endpoint(consumer, tenant, endpoint_id)
-    if not removed:
+        name_account(consumer.function.role or "")
+        endpoint = webhooks.find_endpoint(consumer, tenant, endpoint_id)
+        if endpoint is not None and not dry_run:
+            webhooks.remove_endpoint(consumer, tenant, endpoint_id)
+            return
+    if endpoint is None:
         listing = suggest("webhooks list", consumer=consumer.service)
         terminal.warn(f"Tenant {tenant} has no endpoint {endpoint_id}. Fix: see `{listing}`")
-        raise typer.Exit(terminal.FAILED)
+    else:
+        advice = "Nothing was removed. To remove this endpoint, and drop the events that are waiting for it, add --go."
+        terminal.show({}, terminal.table(None, _HEADINGS, [endpoint.values()]), advice, as_json=False)
+    raise typer.Exit(terminal.FAILED)

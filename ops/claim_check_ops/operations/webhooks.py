@@ -59,9 +59,15 @@ def add_endpoint(
     return endpoint, secrets
 
 
-def remove_endpoint(webhooks: Webhooks, tenant: str, endpoint_id: str) -> bool:
+def find_endpoint(webhooks: Webhooks, tenant: str, endpoint_id: str) -> dict[str, Any] | None:
     _check_tenant(tenant)
-    return _endpoints(webhooks).remove(tenant, endpoint_id)
+    endpoint = _endpoints(webhooks).find(tenant, endpoint_id)
+    return None if endpoint is None else _document(endpoint)
+
+
+def remove_endpoint(webhooks: Webhooks, tenant: str, endpoint_id: str) -> None:
+    _check_tenant(tenant)
+    _endpoints(webhooks).remove(tenant, endpoint_id)
 
 
 def _endpoints(webhooks: Webhooks) -> DynamoDbEndpoints:

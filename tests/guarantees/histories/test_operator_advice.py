@@ -184,7 +184,7 @@ def test_an_outbox_message_whose_payload_is_gone_keeps_its_place_in_its_group(ac
 
     assert "Only then discard" in " ".join(account.cli("outbox retry --all").output.split())
     system.publish("a")
-    assert account.cli("outbox discard --all --yes").exit_code == 0
+    assert account.cli("outbox discard --all --go").exit_code == 0
     assert results(system) == [["a", "b"]] * 2
 
 

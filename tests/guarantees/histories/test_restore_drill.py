@@ -354,7 +354,7 @@ def test_an_event_is_not_left_to_an_outbox_row_that_has_failed_or_was_discarded(
 
     preview = operator.rerun("shipping")
     assert (preview.exit_code, "outbox retry --all" in preview.stderr) == (1, True)
-    assert account.cli("outbox discard --all --yes").exit_code == 0
+    assert account.cli("outbox discard --all --go").exit_code == 0
     assert "1 event not in the live outbox" in operator.rerun("shipping", "--go").stderr
     assert warehouse.tables()["shipped a"] == [name]
 

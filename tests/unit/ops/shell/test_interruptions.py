@@ -17,11 +17,11 @@ CHANGES = {
     "inbox skip": "1 --go",
     "ingest reconcile": "--queue",
     "init": "project",
-    "outbox discard": "key",
+    "outbox discard": "key --go",
     "outbox retry": "--all",
     "verify": "Shop",
     "webhooks add": "t https://localhost/hook",
-    "webhooks remove": "t 1",
+    "webhooks remove": "t 1 --go",
 }
 
 
@@ -47,7 +47,7 @@ def test_an_interrupted_change_says_what_to_do(interrupted, command):
     assert interrupted(f"{command} {CHANGES[command]}") == f"Interrupted. {ADVICE[command]}"
 
 
-@pytest.mark.parametrize("words", ["catch-up", "erase --tenant t", "ingest reconcile"])
+@pytest.mark.parametrize("words", ["catch-up", "erase --tenant t", "ingest reconcile", "outbox discard key"])
 def test_an_interrupted_preview_says_that_nothing_changed(interrupted, words):
     assert "nothing was changed" in interrupted(words)
 
