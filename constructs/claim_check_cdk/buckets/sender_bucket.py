@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import Final
 
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
@@ -20,6 +21,12 @@ from claim_check_cdk.rules.findings import Finding
 from claim_check_cdk.rules.parts import fixed_expirations
 from claim_check_cdk.rules.template import Templates
 
+_RETENTION_FIX: Final = (
+    "lengthen or remove the rule. If you can't, shorten the plan below, for example by passing a shorter "
+    "dead_letter_retention to the pipeline. Redrive its dead letters first, because that deletes the older ones, and "
+    "makes its existing payloads expire sooner"
+)
+
 
 class SenderBucket(RetainedForQueues):
     """Checks a bucket's lifecycle rules against the queues' retention plans, or warns if the bucket is imported."""
@@ -35,15 +42,21 @@ class SenderBucket(RetainedForQueues):
         prefix: str,
         suffix: str = "",
         named_by: str = "foreign.buckets",
+        needs_versions: bool = False,
     ) -> None:
-        """``prefix`` and ``suffix`` select the keys that the pipeline reads. Errors name the argument ``named_by``."""
+        """``prefix`` and ``suffix`` select the keys that the pipeline reads. Errors name the argument ``named_by``.
+
+        Noncurrent versions are checked only with ``needs_versions``, because messages may never refer to them.
+        """
         super().__init__(scope, construct_id, argument="lifecycle", given=None)
         self.bucket = bucket
         self._seen = bucket
         self.prefix = prefix
         self._pattern = f"{key_pattern(prefix)}{suffix}"
         self._named_by = named_by
-        self._warn_if_unchecked(bucket, f"that match {self._pattern}")
+        self._needs_versions = needs_versions
+        versions = ", and their noncurrent versions," if needs_versions else ""
+        self._warn_if_unchecked(bucket, f"that match {self._pattern}{versions}")
 
     def grant_read(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant permission to read payloads and their versions, and to tell a missing payload from denied access."""
@@ -60,10 +73,15 @@ class SenderBucket(RetainedForQueues):
 
     def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
         bucket = templates.resource_of(self.bucket)
-        if bucket is not None:  # Noncurrent versions aren't checked, because messages may never refer to them.
-            prefix = common_prefix(self.prefix)
-            expirations = fixed_expirations(self)
-            findings = check_lifecycle(bucket, plan, prefix=prefix, noncurrent=False, expirations=expirations)
+        if bucket is not None:
+            findings = check_lifecycle(
+                bucket,
+                plan,
+                prefix=common_prefix(self.prefix),
+                noncurrent=self._needs_versions,
+                expirations=fixed_expirations(self),
+                fix=_RETENTION_FIX,
+            )
             for finding in findings:
                 yield replace(finding, value=f"named by {self._named_by}, {finding.value}")
 

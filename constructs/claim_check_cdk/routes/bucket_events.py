@@ -13,26 +13,18 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
-from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.cdk_versions import add_stack_dependency
 from claim_check_cdk.base.validation import top_level_stack, validate_at_synth
+from claim_check_cdk.routes.event_bridge_setting import turn_on_event_bridge
 from claim_check_cdk.routes.event_rule import undelivered_queue
 from claim_check_cdk.routes.key_filters import KeyFilter
-from claim_check_cdk.routes.notifications import (
-    check_access_logs,
-    has_cdk_notifications,
-    in_other_account,
-    source_bucket,
-    warn_of_other_bus,
-)
+from claim_check_cdk.routes.notifications import check_access_logs, in_other_account, source_bucket, warn_of_other_bus
 from claim_check_cdk.routes.object_rules import ObjectRules
-from claim_check_cdk.rules.bucket_events import check_name, check_notifies_event_bridge
+from claim_check_cdk.rules.bucket_events import check_name
 from claim_check_cdk.rules.findings import Finding, check_resource
 from claim_check_cdk.rules.template import Resource
 
 _CREATED: Final = ("Object Created",)
-_CDK_HANDLER: Final = "BucketNotificationsHandler"
-_BASIC_EXECUTION: Final = "arn:<AWS::Partition>:iam::aws:policy/service-role/AWSLambdaBasicExecutionRole"
 
 
 class BucketEvents(Construct):
@@ -62,8 +54,8 @@ class BucketEvents(Construct):
         )
         warn_of_other_bus(self, bucket, _CREATED, until="files are loaded only by `claim-check catch-up`")
         if not in_other_account(self, bucket):
-            self._turn_on_event_bridge()
-            check_resource(bucket, self._check_bucket)
+            turn_on_event_bridge(bucket)
+            check_resource(bucket, self._check_name)
         validate_at_synth(self, lambda: check_access_logs(self._source, self.filters))
 
     def select(self, keys: KeyFilter, *, fair_tenant: str | None = None) -> None:
@@ -73,42 +65,9 @@ class BucketEvents(Construct):
             self._fair_tenants[keys] = fair_tenant
         self._rules.select(self.filters, self._fair_tenants)
 
-    def _turn_on_event_bridge(self) -> None:
-        if self._source.cfn is None or has_cdk_notifications(self.bucket):
-            self.bucket.enable_event_bridge_notification()
-            _acknowledge_handler(Stack.of(self.bucket))
-        else:
-            # Use an override, because it's merged with any notifications that the app or an S3Ingest sets, in either
-            # order.
-            self._source.cfn.add_property_override(
-                "NotificationConfiguration.EventBridgeConfiguration", {"EventBridgeEnabled": True}
-            )
-            validate_at_synth(self, self._check_later_notifications)
-
-    def _check_bucket(self, bucket: Resource) -> Iterator[Finding]:
-        yield from check_notifies_event_bridge(bucket)
+    def _check_name(self, bucket: Resource) -> Iterator[Finding]:
         if self.seen is not self.bucket:
             yield from check_name(bucket, bucket.templates.value_of(self.bucket, self.seen.bucket_name))
-
-    def _check_later_notifications(self) -> list[str]:
-        refusal = (
-            f"bucket = '{self.bucket.node.path}': its other notifications must be added before load_from(), or their "
-            "custom resource turns EventBridge off again. Fix: call add_event_notification() first."
-        )
-        return [refusal] if has_cdk_notifications(self.bucket) else []
-
-
-def _acknowledge_handler(stack: Stack) -> None:
-    """Acknowledge the cdk-nag findings for the CDK's own Lambda function that configures bucket notifications."""
-    reason = "The CDK's own function, which runs only during a deployment and changes the notifications of the bucket."
-    for child in stack.node.children:
-        if child.node.id.startswith(_CDK_HANDLER):
-            acknowledge(
-                child,
-                f"AwsSolutions-IAM4[Policy::{_BASIC_EXECUTION}]",
-                "AwsSolutions-IAM5[Resource::*]",
-                reason=reason,
-            )
 
 
 def _refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:

@@ -6,36 +6,66 @@ import json
 from collections.abc import Iterator
 from typing import Final
 
-from aws_cdk import Token
+from aws_cdk import Stack, Token
+from aws_cdk import aws_s3 as s3
 
 from claim_check.spec.limits import (
     EVENTBRIDGE_MAX_WILDCARD_RULES,
     EVENTBRIDGE_PATTERN_CHARACTERS,
     S3_NOTIFICATIONS_PER_BUCKET,
 )
+from claim_check_cdk.base.tokens import differ
 from claim_check_cdk.rules.deployed_names import matches, sample_of
 from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.template import Resource, parse_json
+from claim_check_cdk.rules.resource_policies import BUCKET
+from claim_check_cdk.rules.template import Resource, Templates, parse_json
 
-_NOTIFICATIONS: Final = "NotificationConfiguration"
+NOTIFICATIONS: Final = "NotificationConfiguration"
+EVENT_BRIDGE: Final = "EventBridgeConfiguration"
+CUSTOM_RESOURCE: Final = "Custom::S3BucketNotifications"
 _KEEP_NOTIFICATIONS: Final = (
-    f"add to the bucket's {_NOTIFICATIONS} instead of replacing it, for example with "
-    f"add_property_override('{_NOTIFICATIONS}.TopicConfigurations', [...]) on its CfnBucket. Overriding "
+    f"add to the bucket's {NOTIFICATIONS} instead of replacing it, for example with "
+    f"add_property_override('{NOTIFICATIONS}.TopicConfigurations', [...]) on its CfnBucket. Overriding "
     "QueueConfigurations removes an ingest's entries"
 )
 _STACK_PARAMETERS: Final = ("AWS::StackName", "AWS::StackId")
 """The pseudo parameters whose values differ between the stacks of one account and Region."""
 
 
+def _names_of(bucket: Resource) -> list[object]:
+    return [name for name in (bucket.reference(), bucket.raw("BucketName")) if name is not None]
+
+
+def created_bucket(templates: Templates, imported: s3.IBucket) -> Resource | None:
+    """Return the bucket that an import refers to, if the import's own stage creates it."""
+    name = templates.value_of(imported, imported.bucket_name)
+    arn = templates.value_of(imported, imported.bucket_arn)
+    here = Stack.of(imported)
+    for bucket in templates.of_type(BUCKET):
+        if name in _names_of(bucket) or arn == bucket.reference("Arn"):
+            there = bucket.template.stack
+            if not differ(here.account, there.account) and not differ(here.region, there.region):
+                return bucket
+    return None
+
+
+def custom_resources_of(bucket: Resource) -> list[Resource]:
+    """Return the CDK's custom resources that change a bucket's notifications."""
+    return [one for one in bucket.templates.of_type(CUSTOM_RESOURCE) if one.raw("BucketName") in _names_of(bucket)]
+
+
+def overwriters_of(bucket: Resource) -> list[Resource]:
+    """Return the resources that replace all of a bucket's notifications with their own. The bucket can be one."""
+    managed = [one for one in custom_resources_of(bucket) if one.raw("Managed") is not False]
+    return managed if bucket.raw(NOTIFICATIONS) is None else [bucket, *managed]
+
+
 @rule
 def check_notifies_event_bridge(bucket: Resource) -> Iterator[Finding]:
     """Check that a bucket sends events to EventBridge, through its own property or the CDK's custom resource."""
-    custom = [
-        resource.raw(f"{_NOTIFICATIONS}.EventBridgeConfiguration") is not None
-        for resource in bucket.templates.of_type("Custom::S3BucketNotifications")
-        if resource.raw("BucketName") == bucket.reference()
-    ]
-    name = f"{_NOTIFICATIONS}.EventBridgeConfiguration"
+    name = f"{NOTIFICATIONS}.{EVENT_BRIDGE}"
+    writers = overwriters_of(bucket) or custom_resources_of(bucket)
+    custom = [one.raw(name) is not None for one in writers if one is not bucket]
     is_enabled = bucket.raw(name) is not None and bucket.get(f"{name}.EventBridgeEnabled", default=True)
     if not is_enabled and not any(custom):
         limit = "must be on, or its files never reach the queue"
@@ -44,8 +74,8 @@ def check_notifies_event_bridge(bucket: Resource) -> Iterator[Finding]:
 
 @rule
 def check_notifies_queue(bucket: Resource, queue_arn: object) -> Iterator[Finding]:
-    if all(entry.get("Queue") != queue_arn for entry in bucket.objects(f"{_NOTIFICATIONS}.QueueConfigurations")):
-        value = f"{_NOTIFICATIONS} has no entry for an S3Ingest's queue"
+    if all(entry.get("Queue") != queue_arn for entry in bucket.objects(f"{NOTIFICATIONS}.QueueConfigurations")):
+        value = f"{NOTIFICATIONS} has no entry for an S3Ingest's queue"
         limit = "needs one, or its files never reach the queue"
         yield Finding("event-source", bucket, value, limit, _KEEP_NOTIFICATIONS)
 
@@ -75,7 +105,7 @@ def check_name_in_other_stack(bucket: Resource, name_at_home: object, name_elsew
 
 @rule
 def check_notification_count(bucket: Resource) -> Iterator[Finding]:
-    count = sum(len(bucket.objects(f"{_NOTIFICATIONS}.{kind}Configurations")) for kind in ("Lambda", "Queue", "Topic"))
+    count = sum(len(bucket.objects(f"{NOTIFICATIONS}.{kind}Configurations")) for kind in ("Lambda", "Queue", "Topic"))
     if count > S3_NOTIFICATIONS_PER_BUCKET:
         limit = f"S3 allows {S3_NOTIFICATIONS_PER_BUCKET}, and an S3Ingest needs several for each filter"
         fix = "pass fewer filters, or set through='eventbridge'"

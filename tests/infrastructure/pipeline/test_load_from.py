@@ -14,15 +14,24 @@ from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Annotations, Match, Template
 from constructs import Construct
 
-from claim_check_cdk import ClaimCheckPipeline, FifoOptions, ForeignMessages, InvalidSettingsError, S3Ingest
+from claim_check_cdk import (
+    ClaimCheckPipeline,
+    FifoOptions,
+    ForeignMessages,
+    InvalidSettingsError,
+    RetentionTerms,
+    S3Ingest,
+)
 from tests.support.fargate import make_service
 from tests.support.pages import EXAMPLES
-from tests.support.templates import findings, make_stack, only, resources, statements
+from tests.support.templates import errors_of, findings, make_stack, new_app, new_stack, only, resources, statements
 
 HANDLER = {"handler": "partners.handler:handle", "handler_package": EXAMPLES / "dropped_files" / "partners"}
 ACME = {"prefix": "acme/", "suffix": ".csv", "tenant_id": "acme", "once_per": "upload"}
 GLOBEX = {"prefix": "globex/", "tenant_id": "globex", "event_type": "Orders", "once_per": "upload"}
 HERE = cdk.Environment(account="111122223333", region="eu-west-1")
+CUSTOM = "Custom::S3BucketNotifications"
+DAYS = cdk.Duration.days
 
 
 def make_pipeline(stack, *, alarms=False, **options):
@@ -174,23 +183,177 @@ def test_load_from_works_with_filters_foreign_messages_and_tenant_isolation():
     assert "PayloadRole" in reader
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("loads_first", [True, False])
-def test_an_ingest_on_the_same_bucket_keeps_its_notifications(loads_first):
-    stack = make_stack()
-    bucket = s3.Bucket(stack, "Drops", versioned=True)
+def add_ingest(bucket, **options):
     handlers = {"apply_put": "catalogue.handlers:add", "apply_delete": "catalogue.handlers:remove"}
     package = EXAMPLES / "ingest" / "catalogue"
-    steps = [
-        lambda: make_pipeline(stack).load_from(bucket, **ACME),
-        lambda: S3Ingest(stack, "Files", bucket=bucket, handler_package=package, reconcile=False, **handlers),
-    ]
+    stack = cdk.Stack.of(bucket)
+    S3Ingest(stack, "Files", bucket=bucket, handler_package=package, reconcile=False, **handlers, **options)
+
+
+def add_bridged_ingest(bucket):
+    add_ingest(bucket, through="eventbridge")
+
+
+def add_override(bucket):
+    to_topic = {"Event": "s3:ObjectRemoved:*", "Topic": sns.Topic(cdk.Stack.of(bucket), "Topic").topic_arn}
+    bucket.node.default_child.add_property_override("NotificationConfiguration.TopicConfigurations", [to_topic])
+
+
+def add_notification(bucket):
+    bucket.add_object_removed_notification(notifications.SnsDestination(sns.Topic(cdk.Stack.of(bucket), "Topic")))
+
+
+def properties_of(bucket):
+    stack = cdk.Stack.of(bucket)
+    return resources(Template.from_stack(stack), "AWS::S3::Bucket")[stack.get_logical_id(bucket.node.default_child)]
+
+
+def test_two_pipelines_merge_event_bridge_into_a_buckets_notifications_once_and_from_its_own_stack():
+    app = new_app()
+    storage = cdk.Stack(app, "Storage")
+    bucket = s3.Bucket(storage, "Drops", versioned=True, enforce_ssl=True)
+    stacks = [cdk.Stack(app, name) for name in ("One", "Two")]
+    for stack in stacks:
+        make_pipeline(stack).load_from(bucket, **ACME)
+
+    assert "NotificationConfiguration" not in properties_of(bucket)
+    assert [resources(Template.from_stack(stack), CUSTOM) for stack in stacks] == [{}, {}]
+    (custom,) = Template.from_stack(storage).find_resources(CUSTOM).values()
+    assert custom["Properties"]["BucketName"] == storage.resolve(bucket.bucket_name)
+    assert custom["Properties"]["NotificationConfiguration"] == {"EventBridgeConfiguration": {}}
+    assert (custom["Properties"]["Managed"], custom["DeletionPolicy"]) == (False, "Retain")
+    assert storage.get_logical_id(bucket.policy.node.default_child) in custom["DependsOn"]
+
+
+def test_removing_a_buckets_last_notification_updates_its_custom_resource_instead_of_deleting_it():
+    """Its deletion would come last, and turn EventBridge off."""
+
+    def logical_ids(*steps):
+        stack = new_stack()
+        bucket = s3.Bucket(Construct(stack, "Storage"), "Drops", versioned=True)
+        for step in steps:
+            step(bucket)
+        make_pipeline(stack).load_from(bucket, **ACME)
+        return list(resources(Template.from_stack(stack), CUSTOM))
+
+    assert logical_ids() == logical_ids(add_notification)
+
+
+@pytest.mark.slow
+def test_event_bridge_is_turned_on_after_the_notifications_of_an_import_and_under_the_buckets_condition():
+    stack = new_stack()
+    bucket = s3.Bucket(stack, "Drops", bucket_name="drops", versioned=True)
+    always = cdk.CfnCondition(stack, "Always", expression=cdk.Fn.condition_equals(1, 1))
+    bucket.node.default_child.cfn_options.condition = always
+    make_pipeline(stack).load_from(bucket, **ACME)
+    add_notification(imported(stack, "Again"))
+    (other_id, other), (_, ours) = sorted(Template.from_stack(stack).find_resources(CUSTOM).items())
+    assert other_id in ours["DependsOn"]
+    assert (ours["Condition"], ours["DeletionPolicy"], other.get("DeletionPolicy")) == ("Always", "Retain", None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_notification, policy", [(False, "Retain"), (True, None)])
+def test_removing_load_from_changes_an_imported_bucket_only_if_the_import_has_notifications(has_notification, policy):
+    stack = new_stack()
+    bucket = imported(stack)
+    make_pipeline(stack).load_from(bucket, **ACME)
+    if has_notification:
+        add_notification(bucket)
+    (custom,) = Template.from_stack(stack).find_resources(CUSTOM).values()
+    assert custom.get("DeletionPolicy") == policy
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("loads_first", [True, False])
+@pytest.mark.parametrize("add, kind", [(add_ingest, "QueueConfigurations"), (add_override, "TopicConfigurations")])
+def test_a_bucket_with_a_notification_property_gets_event_bridge_there(add, kind, loads_first):
+    stack = new_stack()
+    bucket = s3.Bucket(stack, "Drops", versioned=True)
+    steps = [lambda: make_pipeline(stack).load_from(bucket, **ACME), lambda: add(bucket)]
     for step in steps if loads_first else reversed(steps):
         step()
-    properties = resources(Template.from_stack(stack), "AWS::S3::Bucket")[
-        stack.get_logical_id(bucket.node.default_child)
-    ]
-    assert properties["NotificationConfiguration"].keys() == {"EventBridgeConfiguration", "QueueConfigurations"}
+    assert properties_of(bucket)["NotificationConfiguration"].keys() == {"EventBridgeConfiguration", kind}
+    assert "BucketNotifications" not in str(Template.from_stack(stack).to_json())
+
+
+@pytest.mark.slow
+def test_the_cdks_function_stays_while_another_bucket_needs_it():
+    stack = new_stack()
+    pipeline = make_pipeline(stack)
+    first, second = (s3.Bucket(stack, name, versioned=True) for name in ("First", "Second"))
+    add_override(first)
+    pipeline.load_from(first, **ACME)
+    pipeline.load_from(second, **ACME)
+    template = Template.from_stack(stack)
+    assert only(template, CUSTOM)["ServiceToken"]["Fn::GetAtt"][0] in resources(template, "AWS::Lambda::Function")
+
+
+IMPORTS = {
+    "name": lambda stack, _: imported(stack),
+    "name attribute": lambda stack, bucket: s3.Bucket.from_bucket_name(stack, "Drops", bucket.bucket_name),
+    "ARN attribute": lambda stack, bucket: s3.Bucket.from_bucket_arn(stack, "Drops", bucket.bucket_arn),
+}
+
+
+def loading_through(add, *references):
+    """Return a stack with a pipeline for each way to refer to a bucket that is in another stack."""
+    app = new_app()
+    bucket = s3.Bucket(cdk.Stack(app, "Storage"), "Drops", bucket_name="drops", versioned=True)
+    add(bucket)
+    for number, refer in enumerate(references):
+        stack = cdk.Stack(app, f"Loader{number}")
+        make_pipeline(stack).load_from(refer(stack, bucket), **ACME)
+    return stack
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "add, kind",
+    [(add, "name") for add in (add_ingest, add_bridged_ingest, add_override)]
+    + [(add_notification, kind) for kind in IMPORTS],
+)
+def test_an_import_of_a_bucket_whose_notifications_the_app_overwrites_fails_synthesis(add, kind):
+    (error,) = errors_of(loading_through(add, IMPORTS[kind]), "event-source")
+    assert "'Loader0/Drops', an import" in error
+    assert errors_of(loading_through(add, lambda _, bucket: bucket), ".*") == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "add, others",
+    [
+        (lambda _: None, []),
+        (lambda bucket: bucket.enable_event_bridge_notification(), []),
+        (lambda bucket: add_notification(imported(cdk.Stack.of(bucket), "Again")), []),
+        (add_ingest, [lambda _, bucket: bucket]),
+        (add_notification, [lambda _, bucket: bucket]),
+    ],
+)
+def test_an_import_of_the_apps_own_bucket_is_accepted_if_event_bridge_stays_on(add, others):
+    assert errors_of(loading_through(add, IMPORTS["name"], *others), ".*") == []
+
+
+@pytest.mark.parametrize("delivery, days", [(0, 69), (15, 69), (20, 79)])
+def test_payloads_and_inbox_rows_outlast_an_undelivered_event(delivery, days):
+    stack = new_stack()
+    pipeline = make_pipeline(stack, retention_terms=RetentionTerms(delivery=DAYS(delivery)))
+    pipeline.load_from(imported(stack), **ACME)
+    assert [keeper.retention_plan().days for keeper in (pipeline.bucket, pipeline.inbox)] == [days, days]
+
+
+@pytest.mark.slow
+def test_a_shorter_dead_letter_retention_suits_a_bucket_that_keeps_files_for_60_days():
+    def errors(**options):
+        stack = new_stack()
+        bucket = s3.Bucket(stack, "Drops", versioned=True, lifecycle_rules=[s3.LifecycleRule(expiration=DAYS(60))])
+        make_pipeline(stack, **options).load_from(bucket, **ACME)
+        return errors_of(stack, ".*")
+
+    (error,) = errors()
+    assert "= 60 d: must be at least 69 d" in error
+    assert "dead_letter_retention" in error
+    assert errors(dead_letter_retention=DAYS(9)) == []
 
 
 @pytest.mark.slow

@@ -3,13 +3,14 @@
 import json
 
 import pytest
+from aws_cdk import Duration
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError
 from tests.support.pages import EXAMPLES
-from tests.support.templates import errors_of, make_stack, new_stack, resources, rules_of, statements
+from tests.support.templates import errors_of, make_stack, new_stack, resources, rules_of, statements, warnings_of
 
 pytestmark = pytest.mark.slow
 
@@ -79,6 +80,30 @@ def test_synthesis_fails_when_files_in_a_kms_encrypted_bucket_are_deduplicated_b
 )
 def test_synthesis_fails_when_every_upload_must_be_loaded_but_the_bucket_is_unversioned(once_per, bucket, fails):
     assert bool(errors_of(loading(once_per, bucket), "upload-versioning")) == fails
+
+
+@pytest.mark.parametrize(
+    "once_per, versioning, days, fails",
+    [
+        ("upload", "versioned", 1, True),
+        ("upload", "object_lock_enabled", 68, True),
+        ("upload", "versioned", 69, False),
+        ("name", "versioned", 1, False),
+    ],
+)
+def test_synthesis_fails_when_every_upload_must_be_loaded_but_old_versions_expire_early(
+    once_per, versioning, days, fails
+):
+    rule = s3.LifecycleRule(noncurrent_version_expiration=Duration.days(days))
+    stack = loading(once_per, lambda stack: s3.Bucket(stack, "Drops", lifecycle_rules=[rule], **{versioning: True}))
+    expected = f"= {days} d for noncurrent versions: must be at least 69 d"
+    assert [expected in error for error in errors_of(stack, "payload-retention")] == [True] * fails
+
+
+def test_an_imported_bucket_must_keep_old_versions_too_when_every_upload_must_be_loaded():
+    stack = loading("upload", lambda stack: s3.Bucket.from_bucket_name(stack, "Drops", "drops"))
+    (warning,) = warnings_of(stack, "imported-bucket")
+    assert "noncurrent versions, for at least 69 days" in warning
 
 
 @pytest.mark.parametrize("once_per, options", [("file", {}), ("name", {"payload_access": "none"})])

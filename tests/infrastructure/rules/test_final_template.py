@@ -211,6 +211,7 @@ def sub(text: str) -> dict[str, str]:
 ALLOW_ALL = policy("Allow", "*")
 TLS_IF_EXISTS = policy("Deny", "sqs:*", Principal="*", Condition={"BoolIfExists": {"aws:SecureTransport": "false"}})
 OWN_QUEUES = sub("arn:${AWS::Partition}:sqs:*:${AWS::AccountId}:*")
+EVENT_BRIDGE = "NotificationConfiguration.EventBridgeConfiguration"
 NOTIFICATION = {"Event": "s3:ObjectCreated:*", "Queue": OTHER_QUEUE}
 INBOX_POLICY = "ResourcePolicy"
 
@@ -325,7 +326,8 @@ MUTATIONS = [
     Mutation(destroyed_bucket, "Bucket", "/UpdateReplacePolicy", "Retain", "bucket-removal"),
     Mutation(bucket_alone, "Bucket", "/DeletionPolicy", "Retain"),
     Mutation(subscribed, QUEUE, "KmsMasterKeyId", "alias/company", "unverified"),
-    Mutation(drop_bucket, "", "NotificationConfiguration", None, "event-source"),
+    Mutation(drop_bucket, "", EVENT_BRIDGE, {"EventBridgeEnabled": False}, "event-source"),
+    Mutation(drop_bucket, "", "NotificationConfiguration", None),
     Mutation(ingest, BUCKET, "NotificationConfiguration.TopicConfigurations", [NOTIFICATION] * 96),
     Mutation(ingest, BUCKET, "NotificationConfiguration.TopicConfigurations", [NOTIFICATION] * 97, "quota"),
     Mutation(sharing_an_inbox, FUNCTION, f"{SETTING}CONSUMER", "Other", "consumer-name"),

@@ -1,0 +1,190 @@
+"""Makes a bucket send its events to EventBridge, without removing the notifications that others have added.
+
+A bucket has one notification configuration, which can only be replaced as a whole. It has three kinds of writers:
+
+- CloudFormation writes the bucket's ``NotificationConfiguration`` property, and clears everything when that's removed.
+- The CDK's custom resource for a bucket that the app creates does the same.
+- The CDK's custom resource for an imported bucket reads the configuration first, and keeps what it finds.
+
+The last one is used unless the bucket's template has one of the others, which would overwrite it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, cast
+
+from aws_cdk import CfnResource, RemovalPolicy, Stack
+from aws_cdk import aws_s3 as s3
+from constructs import Construct
+
+from claim_check_cdk.base.acknowledgements import acknowledge
+from claim_check_cdk.base.cdk_versions import add_dependency
+from claim_check_cdk.base.validation import validate_at_synth
+from claim_check_cdk.routes.notifications import CDK_NOTIFICATIONS, has_cdk_notifications, notifies_ingest
+from claim_check_cdk.rules.bucket_events import (
+    CUSTOM_RESOURCE,
+    EVENT_BRIDGE,
+    NOTIFICATIONS,
+    check_notifies_event_bridge,
+    created_bucket,
+    custom_resources_of,
+    overwriters_of,
+)
+from claim_check_cdk.rules.findings import Finding, check_final_template, check_resource
+from claim_check_cdk.rules.template import Resource, Templates
+
+_CDK_HANDLER: Final = "BucketNotificationsHandler"
+_BASIC_EXECUTION: Final = "arn:<AWS::Partition>:iam::aws:policy/service-role/AWSLambdaBasicExecutionRole"
+
+
+def turn_on_event_bridge(bucket: s3.IBucket) -> None:
+    """Turn on a bucket's EventBridge notifications. Any number of pipelines can call this for one bucket."""
+    cfn = bucket.node.default_child
+    if not isinstance(cfn, s3.CfnBucket):
+        _enable(bucket)
+        check_final_template(bucket, lambda templates: _finish_import(templates, bucket))
+    elif has_cdk_notifications(bucket):
+        _enable(bucket)
+        check_resource(bucket, check_notifies_event_bridge)
+    elif _setting_of(cfn) is None:
+        _EventBridgeSetting(bucket, cfn)
+
+
+class _EventBridgeSetting(Construct):
+    """Turns on EventBridge for a bucket that the app creates, through an import of that bucket.
+
+    It's in the bucket's stack, so it runs after any update that clears the bucket's notifications, and stays for as
+    long as any pipeline needs it. It isn't inside the bucket's construct, so that nothing comes to depend on it.
+
+    Only the final template shows whether the bucket has a notification property, but resources that are created that
+    late miss the app's aspects. So the import is always created, and removed again if the property is there.
+    """
+
+    def __init__(self, bucket: s3.IBucket, cfn: s3.CfnBucket) -> None:
+        super().__init__(cfn.stack, _id_of_setting(cfn))
+        self._bucket = bucket
+        self._cfn = cfn
+        self._import = s3.Bucket.from_bucket_attributes(self, "Bucket", bucket_name=cfn.ref, bucket_arn=cfn.attr_arn)
+        _enable(self._import)
+        self._custom = _custom_resource(self._import)
+        check_resource(bucket, self._finish)
+        validate_at_synth(self, self._check_later_notifications)
+
+    def _finish(self, bucket: Resource) -> Iterator[Finding]:
+        if has_cdk_notifications(self._bucket):
+            return
+        configured = bucket.raw(NOTIFICATIONS)
+        if isinstance(configured, dict) and EVENT_BRIDGE not in configured:
+            self._cfn.add_property_override(f"{NOTIFICATIONS}.{EVENT_BRIDGE}", {"EventBridgeEnabled": True})
+        elif configured is not None:
+            yield from check_notifies_event_bridge(bucket)
+
+        custom = bucket.templates.resource_of(self._custom)
+        if custom is None:  # An earlier synthesis of this app has removed it.
+            return
+        if isinstance(configured, dict):
+            self._remove_import(custom)
+        else:
+            self._keep_import(bucket, custom)
+
+    def _remove_import(self, custom: Resource) -> None:
+        self.node.try_remove_child(self._import.node.id)
+        resources = custom.template.resources
+        del resources[custom.logical_id]  # The template isn't rendered again, and other buckets must see this.
+        if all(resource.type != CUSTOM_RESOURCE for resource in resources.values()):
+            stack = self._cfn.stack
+            for handler in _handlers_in(stack):
+                stack.node.try_remove_child(handler.node.id)
+
+    def _keep_import(self, bucket: Resource, custom: Resource) -> None:
+        _skip_deletion(self._custom, custom)
+        if condition := self._cfn.cfn_options.condition:
+            for resource in self.node.find_all():
+                if isinstance(resource, CfnResource):
+                    resource.cfn_options.condition = condition
+
+        # Two custom resources would lose each other's changes, and S3 can reject a change during that of the policy.
+        policy = bucket.templates.resource_of(self._bucket.policy) if self._bucket.policy else None
+        for other in filter(None, [policy, *custom_resources_of(bucket)]):
+            if (
+                other is not custom
+                and other.template is bucket.template
+                and other.condition in {None, bucket.condition}
+            ):
+                add_dependency(self._custom, cast("CfnResource", other.construct))
+
+        # Take the ID of the bucket's own custom resource. If the app removes its last add_event_notification(), that
+        # resource is then updated. Otherwise it would be deleted after this one has run, and turn EventBridge off.
+        scope = Construct(cast("Construct", self._bucket), CDK_NOTIFICATIONS)
+        stand_in = CfnResource(scope, "Resource", type=CUSTOM_RESOURCE)
+        self._custom.override_logical_id(stand_in.stack.get_logical_id(stand_in))
+        self._bucket.node.try_remove_child(CDK_NOTIFICATIONS)
+
+    def _check_later_notifications(self) -> list[str]:
+        refusal = (
+            f"bucket = '{self._bucket.node.path}': its other notifications must be added before load_from(), or their "
+            "custom resource turns EventBridge off again. Fix: call add_event_notification() first."
+        )
+        return [refusal] if has_cdk_notifications(self._bucket) else []
+
+
+def _id_of_setting(bucket: s3.CfnBucket) -> str:
+    return f"ToEventBridge{bucket.node.addr[-8:]}"
+
+
+def _setting_of(bucket: s3.CfnBucket) -> object | None:
+    return bucket.stack.node.try_find_child(_id_of_setting(bucket))
+
+
+def _finish_import(templates: Templates, imported: s3.IBucket) -> Iterator[Finding]:
+    """Check that the app's own notifications don't turn EventBridge off for a bucket that it also imports."""
+    cfn = _custom_resource(imported)
+    if custom := templates.resource_of(cfn):
+        _skip_deletion(cfn, custom)
+    bucket = created_bucket(templates, imported)
+    if bucket is None or not (overwriters := overwriters_of(bucket)):
+        return
+    cfn_bucket = cast("s3.CfnBucket", bucket.construct)
+    # An ingest's setting doesn't count, because it goes away with the ingest.
+    stays_on = not notifies_ingest(cfn_bucket) and all(
+        EVENT_BRIDGE in str(one.raw(NOTIFICATIONS)) for one in overwriters
+    )
+    if not stays_on and _setting_of(cfn_bucket) is None:
+        yield Finding(
+            "event-source",
+            bucket,
+            f"load_from() was given '{imported.node.path}', an import of it",
+            "this app also sets its notifications, and any change to those turns EventBridge off, so files are missed",
+            "pass the bucket's own construct to load_from(), after adding its notifications. Deploying that removes "
+            "any notifications that were added outside this construct, so save them first, and put them back. It also "
+            "replaces the rules for these files, so run claim-check catch-up afterward",
+        )
+
+
+def _skip_deletion(cfn: CfnResource, custom: Resource) -> None:
+    """Keep a custom resource that only turns on EventBridge from running when it's deleted.
+
+    It would leave EventBridge on anyway. But it would remove the notifications that its stack has added through any
+    other import of the bucket, and fail if the bucket is gone.
+    """
+    if custom.deletion_policy is None and custom.raw(NOTIFICATIONS) == {EVENT_BRIDGE: {}}:
+        cfn.apply_removal_policy(RemovalPolicy.RETAIN)
+
+
+def _enable(bucket: s3.IBucket) -> None:
+    """Turn on EventBridge through the CDK, and acknowledge the cdk-nag findings for the function that it adds."""
+    bucket.enable_event_bridge_notification()
+    reason = "The CDK's own function, which runs only during a deployment and changes the notifications of the bucket."
+    for handler in _handlers_in(Stack.of(bucket)):
+        acknowledge(
+            handler, f"AwsSolutions-IAM4[Policy::{_BASIC_EXECUTION}]", "AwsSolutions-IAM5[Resource::*]", reason=reason
+        )
+
+
+def _handlers_in(stack: Stack) -> list[Construct]:
+    return [cast("Construct", child) for child in stack.node.children if child.node.id.startswith(_CDK_HANDLER)]
+
+
+def _custom_resource(bucket: s3.IBucket) -> CfnResource:
+    return cast("CfnResource", bucket.node.find_child(CDK_NOTIFICATIONS).node.default_child)
