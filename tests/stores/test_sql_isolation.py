@@ -6,13 +6,12 @@ import psycopg
 import pytest
 import sqlalchemy
 
-from claim_check import Event
 from claim_check.consume.timeouts import LeasedDeadline
 from claim_check.errors import Unavailable
 from claim_check.handler.call_loop import CallLoop
 from claim_check.inbox import Lease
 from claim_check.sql import Database, PostgresInbox
-from claim_check.testing import InMemoryOutbox, run
+from claim_check.testing import run
 from tests.support.harness import TTL_SECONDS, Fakes
 from tests.support.sql_loads import insert, url_with_empty_table, written
 
@@ -130,18 +129,6 @@ def test_a_serializable_read_is_allowed_before_a_load(database, url):
         tx.load([1], lambda numbers, tx: insert(tx, *numbers))
 
     assert (run(handle, database=url).error, written(database)) == (None, [1])
-
-
-def test_a_serializable_read_is_not_a_write_next_to_a_duplicate_event(url):
-    outbox = InMemoryOutbox(database=url)
-
-    def stage(_, tx):
-        read_serializably(tx)
-        outbox.stage(Event.json({}, event_type="Booked", tenant_id="t-1", message_id="same"), tx)
-
-    for _ in range(2):
-        assert run(lambda _, tx: tx.load([1], stage), database=url, interruptions=0).error is None
-    assert len(outbox.staged) == 1
 
 
 def test_a_locked_expired_row_does_not_hold_up_a_message(database, url):

@@ -289,7 +289,7 @@ def test_a_cache_and_a_rate_limit_are_not_mistaken_for_lost_rows():
 
 
 def remembering(world, *, races, seconds_to_start=0):
-    """A handler with a set of seen keys, whose first calls of ``apply`` for the number 15 lose a race."""
+    """A handler with a set of seen keys, whose first calls of ``apply`` for the number 5 lose a race."""
     left = [True] * races
 
     def handle(_, tx):
@@ -297,7 +297,7 @@ def remembering(world, *, races, seconds_to_start=0):
             new = [number for number in numbers if number not in seen]
             seen.update(new)
             save(new, tx)
-            if 15 in new and left and left.pop():
+            if 5 in new and left and left.pop():
                 raise LostRace(ItemChanged("a rival"))
 
         seen = set()
