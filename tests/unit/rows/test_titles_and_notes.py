@@ -80,6 +80,8 @@ def test_a_models_fields_settle_the_separator(title, separator, rows):
         ("Stock report\n\nsku\nA-1\nA-2\n", [{"sku": "A-1"}, {"sku": "A-2"}]),
         ("Stock report\nJanuary\n\nsku\nA-1\n", [{"sku": "A-1"}]),
         ("North depot\nOpen orders\n\ncustomer\nAnn\nBo\n", [{"customer": "Ann"}, {"customer": "Bo"}]),
+        ("Orders\nJanuary\n\ncustomer\nAnn\n", [{"customer": "Ann"}]),
+        ("North depot\nOpen orders\n\nFull name\nAnn Lee\n", [{"full_name": "Ann Lee"}]),
         ("Orders\nNorth depot\nJanuary\n\nCustomer name\nAnn\n", [{"customer_name": "Ann"}]),
         ("Shop,North\nExported,2026-01-31\n\nitem,units\ntea,2\n", [{"item": "tea", "units": "2"}]),
         ("Shop,North\nExported,2026-01-31\n\nname,city\nAnn,Oslo\n", [{"name": "Ann", "city": "Oslo"}]),
@@ -89,6 +91,12 @@ def test_a_models_fields_settle_the_separator(title, separator, rows):
 def test_a_title_as_wide_as_its_table_is_not_taken_for_the_header(content, rows, save):
     _, as_title = formats_in(error_of(save(content)))
     assert read(save(content), format=as_title) == rows
+
+
+def test_comments_above_one_column_are_not_taken_for_its_header(save):
+    content = save("# Exported: 2026-01-31\n# Source: the till\ncustomer\nAnn\n")
+    assert "title_rows=2) if it is the second, and add the text" in error_of(content)
+    assert read(content, format=FileFormat(title_rows=2, title_label="#")) == [{"customer": "Ann"}]
 
 
 @pytest.mark.parametrize("title", ["Stock report\n", "North depot\nNo sales today\n"])
@@ -104,6 +112,7 @@ def test_the_header_of_an_empty_report_is_not_taken_for_a_row(title, header):
     [
         "sku\nA-1\n\nA-2\nA-3\n",
         "name\nAnn\n\nBo\nCy\n",
+        "full name\nAnn Lee\n\nBo Li\nCy Ray\n",
         "email address\nann@example.com\n\nbo@example.org\ncy@example.com\n",
         "full name\n\nAnn Lee\n\nBo Li\n\nCy Ray\n\n",
         "name\n\nAnn\n\nBo\n\nCy\n\n",
