@@ -430,6 +430,32 @@ def test_a_savepoint_left_open_by_a_session_fails_the_attempt_rather_than_losing
     assert uploads == []
 
 
+@pytest.mark.parametrize("uncommitted", [None, "before", "after"])
+@pytest.mark.parametrize("library", ["sqlalchemy", "psycopg"])
+def test_a_joined_connection_may_roll_back_once_a_savepoint_has_undone_its_writes(deliver, library, uncommitted):
+    def steps(tx):
+        if library == "psycopg":
+            connection = tx.join()
+            execute, savepoint = connection.execute, connection.transaction
+        else:
+            connection = engine_of(tx).connect()
+            execute, savepoint = connection.exec_driver_sql, connection.begin_nested
+        if uncommitted == "before":
+            execute(INSERT_LATER)
+        with suppress(KeyError), savepoint():
+            execute(INSERT_OTHER.text)
+            raise KeyError
+        tx.connection.execute(INSERT)
+        if uncommitted == "after":
+            execute(INSERT_LATER)
+        connection.rollback()
+
+    row, uploads = deliver(steps)
+    if uncommitted:
+        assert_failed(row, "was rolled back or closed with writes")
+    assert uploads == ([] if uncommitted else ["plain"])
+
+
 def test_the_sqlalchemy_session_example_rolls_back_savepoints_and_flushes_automatically(deliver):
     recipe = load("postgres/session.py")
 

@@ -43,11 +43,14 @@ def may_be_decorated() -> bool:
     return any(library in sys.modules for library in _LIBRARIES)
 
 
-def check_write(transaction: object, kept_writes: int | None = None, *, commits_itself: bool = False) -> None:
+def check_write(
+    transaction: object, kept_writes: int | None = None, *, commits_itself: bool = False, session: object = None
+) -> None:
     """Refuse a write that's about to be made, if a decorator makes it unsafe.
 
     ``kept_writes`` counts the transaction's writes so far, without those that were undone. If it's None, retries are
-    not checked. A write that ``commits_itself``, as a load does, is safe inside an idempotent function.
+    not checked. A write that ``commits_itself``, as a load does, is safe inside an idempotent function. With a
+    ``session``, the count is of the objects that it has yet to insert.
     """
     callee = inspect.currentframe() if may_be_decorated() else None
     while callee is not None and (caller := callee.f_back) is not None:
@@ -57,14 +60,14 @@ def check_write(transaction: object, kept_writes: int | None = None, *, commits_
         if module == _IDEMPOTENCY and not commits_itself:
             refuse(InvalidSetting(_SKIPPABLE), transaction)
         if kept_writes is not None and module.partition(".")[0] in _RETRY_LIBRARIES:
-            _check_try(transaction, caller, callee, kept_writes)
+            _check_try(transaction, caller, callee, kept_writes, session)
         callee = caller
 
 
-def _check_try(transaction: object, retrying: FrameType, attempt: FrameType, kept_writes: int) -> None:
+def _check_try(transaction: object, retrying: FrameType, attempt: FrameType, kept_writes: int, session: object) -> None:
     """Compare a try with the latest one of the same retry loop that wrote. Each try has a frame of its own."""
     tries: OrderedDict[object, tuple[FrameType, int]] = vars(transaction).setdefault("_tries", OrderedDict())
-    key = retrying, attempt.f_code
+    key = retrying, attempt.f_code, session
     earlier, kept_before = tries.pop(key, (attempt, kept_writes))
     tries[key] = attempt, kept_before
     if len(tries) > _REMEMBERED_CALLS:  # frames keep their variables in memory
