@@ -41,7 +41,8 @@ def is_future(value: object) -> TypeGuard[Future[object]]:
 
 
 def _is_task(value: object) -> bool:
-    return isinstance(value, getattr(sys.modules.get("asyncio"), "Future", ()))
+    is_asyncio_future = getattr(sys.modules.get("asyncio"), "isfuture", None)  # nest_asyncio replaces the classes
+    return is_asyncio_future is not None and is_asyncio_future(value)
 
 
 def _iterates_futures(value: object) -> TypeGuard[GeneratorType[Any, Any, Any]]:

@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
+from _asyncio import Task as _NativeTask
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -22,8 +23,11 @@ from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from queue import SimpleQueue
 from types import TracebackType
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeGuard
 
+from claim_check.errors import InvalidSetting
+from claim_check.handler.commit_checks import refuse
+from claim_check.handler.savepoints import inside_current_savepoints
 from claim_check.runtime import PerProcess, this_thread
 from claim_check.telemetry.frames import stack_of
 
@@ -42,6 +46,31 @@ BLOCKED_SECONDS: Final = 10
 _CHECK_SECONDS: Final = 0.05
 """A step keeps the loop for at least this long, so that it can make a quick call while it holds a threading lock."""
 
+_NESTED_RUN: Final = (
+    "an async handler called asyncio.run() or run_until_complete(), which nest_asyncio can't allow on the event loop "
+    "that messages share, so nothing was committed. Fix: await the coroutine instead. If a library makes the call, "
+    "use 'await asyncio.to_thread(function)', or make the handler synchronous"
+)
+
+
+class Observer(Protocol):
+    """Learns about the work that a call starts."""
+
+    def is_starting_own(self, coroutine: object) -> bool:
+        """Whether the work that the calling code is about to start is the application's."""
+
+    def note_start(self, work: asyncio.Future[Any], coroutine: object, *, is_own: bool) -> None:
+        """Record a task and the coroutine that its creator passed, or an executor's future and None."""
+
+    def note_step(self, task: asyncio.Task[Any]) -> None:
+        """Record that a task's step is being scheduled. The first time, that's usually by its creator."""
+
+    def note_unread(self, error: BaseException) -> None:
+        """Record that a future of any call was discarded, although nobody had read its error."""
+
+    def runs_application(self, task: asyncio.Task[Any]) -> bool:
+        """Whether a task is doing the application's work. Such a task never runs during another one's step."""
+
 
 class _Step(NamedTuple):
     task: asyncio.Task[Any]
@@ -52,6 +81,8 @@ _owner: Final[ContextVar[Borrower | None]] = ContextVar("the call that a task be
 
 
 class _Loop(_PlatformLoop):
+    _nest_patched = True  # or nest_asyncio would replace this class's methods
+
     def __init__(self) -> None:
         self.borrowers: list[Borrower] = []
         super().__init__()
@@ -66,13 +97,28 @@ class _Loop(_PlatformLoop):
     def is_shared(self) -> bool:
         return len({borrower.thread for borrower in self.borrowers.copy()}) > 1
 
+    def _owner_in(self, context: Context | None) -> Borrower | None:
+        owner = _owner.get() if context is None else context.get(_owner)
+        return owner if owner in self.borrowers else None
+
+    def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
+        """Report a task from here, because a task factory hides both its creator and its coroutine."""
+        owner = self._owner_in(options.get("context"))
+        is_own = owner is not None and owner.observer.is_starting_own(coro)  # before an eager task begins to run
+        if asyncio.Task is _NativeTask or self.get_task_factory():
+            task = super().create_task(coro, **options)
+        else:  # since Python 3.14, `asyncio.current_task` doesn't find nest_asyncio's tasks
+            task = _NativeTask(coro, loop=self, **options)
+        if owner is not None:
+            owner.observer.note_start(task, coro, is_own=is_own)
+        return task
+
     def call_soon(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> asyncio.Handle:  # type: ignore[override]  # it only passes the arguments on
         _wait_for_loop()
         task = getattr(callback, "__self__", None)
-        owner = None if context is None else context.get(_owner)
-        if context is None or owner is None or owner not in self.borrowers or not isinstance(task, asyncio.Task):
+        if context is None or not is_task(task) or (owner := self._owner_in(context)) is None:
             return super().call_soon(callback, *args, context=context)
-        owner.on_step(task)
+        owner.observer.note_step(task)
         return super().call_soon(owner.dispatch, _Step(task, partial(context.run, callback, *args)))
 
     def call_at(self, *args: Any, **options: Any) -> asyncio.TimerHandle:  # type: ignore[override]  # it only passes the arguments on
@@ -81,9 +127,27 @@ class _Loop(_PlatformLoop):
 
     def run_in_executor(self, executor: Executor | None, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]  # it only passes the arguments on
         """Give each call its own default executor, so that its threads can't starve another's, or outlive it."""
-        if executor is None and (owner := _owner.get()) is not None and owner in self.borrowers:
+        owner = self._owner_in(None)
+        if owner is None:
+            return super().run_in_executor(executor, func, *args)
+        if executor is None:
             executor = owner.executor = owner.executor or ThreadPoolExecutor(thread_name_prefix="asyncio")
-        return super().run_in_executor(executor, func, *args)
+        if type(executor) is ThreadPoolExecutor:  # others may pickle the function
+            func = inside_current_savepoints(func)
+        future = super().run_in_executor(executor, func, *args)
+        owner.observer.note_start(future, None, is_own=owner.observer.is_starting_own(None))
+        return future
+
+    def run_until_complete(self, future: object) -> NoReturn:  # noqa: ARG002 - asyncio's signature
+        if hasattr(asyncio, "_nest_patched"):
+            refuse(InvalidSetting(_NESTED_RUN))
+        raise RuntimeError("This event loop is already running")  # libraries catch this, and fall back to a thread
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        if context.get("message", "").endswith("exception was never retrieved"):
+            for borrower in self.borrowers.copy():
+                borrower.observer.note_unread(context["exception"])
+        super().call_exception_handler(context)
 
     def set_default_executor(self, executor: Executor) -> None:
         if (owner := _owner.get()) is not None:
@@ -94,7 +158,13 @@ class _Loop(_PlatformLoop):
         super().set_debug(False)
 
     def close_generator(self, generator: AsyncGenerator[Any, Any]) -> None:
-        self.call_soon_threadsafe(partial(self.create_task, generator.aclose(), name=CLOSING))
+        closing = generator.aclose()
+        self.call_soon_threadsafe(lambda: self.create_task(closing).set_name(CLOSING))  # a factory may rename it
+
+
+def is_task(value: object) -> TypeGuard[asyncio.Task[Any]]:
+    """Recognize both of asyncio's task classes, because nest_asyncio replaces one with the other."""
+    return asyncio.isfuture(value) and hasattr(value, "get_coro")
 
 
 def _wait_for_loop() -> None:
@@ -116,22 +186,17 @@ class Borrower:
     """Runs the tasks of one call of an async function on the calling thread.
 
     Attributes:
-        on_step: Called with a task whenever one of its steps is scheduled. The first time, that's by its creator.
-        is_own: Whether a task does the application's work. Such a task never runs during another one's step.
         executor: The call's default executor, if it has needed one.
         blocked_at: Where a step blocked until it lost the loop, if its task then went on to wait for something.
     """
 
-    def __init__(
-        self, on_step: Callable[[asyncio.Task[Any]], None], is_own: Callable[[asyncio.Task[Any]], bool]
-    ) -> None:
+    def __init__(self, observer: Observer) -> None:
         with _starting.get():
             if not _loops.get():
                 _loops.get().append(_Loop())
         self.loop = _loops.get()[0]
         self.thread = threading.get_ident()
-        self.on_step = on_step
-        self.is_own = is_own
+        self.observer = observer
         self.executor: Executor | None = None
         self.blocked_at: TracebackType | None = None
         self._steps = SimpleQueue[_Step | None]()
@@ -213,7 +278,7 @@ class Borrower:
 
     def dispatch(self, step: _Step) -> None:
         """On the loop's thread, have the borrower's thread run a step."""
-        if self not in self.loop.borrowers or (self._step and not self.is_own(step.task)):
+        if self not in self.loop.borrowers or (self._step and not self.observer.runs_application(step.task)):
             step.run()  # other messages may depend on a library's task, such as a connection's reader
         elif self._step:
             self._postponed.append(step)

@@ -47,12 +47,43 @@ for retry in (
         assert (keys, result.dead_lettered, result.writes) == ([], "HandlerFailed", []), result
 """
 
+NESTED = """
+import asyncio, sqlite3, sys
+import nest_asyncio
+from claim_check.testing import run
+
+database = sqlite3.connect(":memory:")  # works only on this thread
+
+async def query():
+    async with asyncio.timeout(60):
+        await asyncio.sleep(0)
+    database.execute("SELECT 1")
+
+async def nest(*_):
+    asyncio.run(query())
+
+async def use_a_thread(*_):
+    await asyncio.to_thread(asyncio.run, asyncio.sleep(0))
+
+async def apply(*_):
+    task = asyncio.create_task(query())
+    nest_asyncio.apply()
+    await asyncio.gather(task, query())
+
+if sys.argv[1] == "at import":
+    nest_asyncio.apply()
+for handler in (apply, apply, use_a_thread):
+    assert run(handler, max_attempts=1).error is None
+assert "nest_asyncio" in str(run(nest, max_attempts=1).error)
+"""
+
 
 @pytest.fixture(scope="module")
 def search_path(tmp_path_factory):
     folder = tmp_path_factory.mktemp("packages")
     install = [sys.executable, "-m", "uv", "pip", "install", *EXCLUDE_NEWER, "--python", sys.executable]
-    subprocess.run([*install, "--target", folder, "aioboto3", "httpx", "backoff", "stamina", "tenacity"], check=True)
+    packages = ["aioboto3", "backoff", "httpx", "nest-asyncio", "stamina", "tenacity"]
+    subprocess.run([*install, "--target", folder, *packages], check=True)
     return os.pathsep.join([str(folder), str(ROOT), *filter(None, sys.path)])
 
 
@@ -98,3 +129,9 @@ def test_clients_at_module_level_call_a_service_once_for_each_event(search_path,
 
 def test_a_second_try_may_not_write_again(search_path):
     subprocess.run([sys.executable, "-c", RETRIED], env=os.environ | {"PYTHONPATH": search_path}, check=True)
+
+
+@pytest.mark.parametrize("when", ["at import", "in the handler"])
+def test_nest_asyncio_is_harmless_until_a_handler_nests_a_run(search_path, when):
+    environment = os.environ | {"PYTHONPATH": search_path}
+    subprocess.run([sys.executable, "-c", NESTED, when], env=environment, check=True, timeout=120)

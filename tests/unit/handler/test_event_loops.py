@@ -5,21 +5,22 @@ import signal
 import sqlite3
 import sys
 import threading
-from contextlib import closing
+from contextlib import closing, suppress
 from contextvars import ContextVar
 
 import pytest
 
 from claim_check import Table
-from claim_check.errors import ErrorCode
+from claim_check.errors import ErrorCode, InvalidSetting
 from claim_check.handler import shared_loop
 from claim_check.payloads.download import Download
 from claim_check.runtime import blocking_call
 from claim_check.testing import run
 from demo.waiting import wait_until
+from tests.support.async_handlers import in_a_worker, in_the_test_kit, installed_library, on_threads
 from tests.support.forks import FORKS_WITH_THREADS, in_child
 from tests.support.harness import Fakes
-from tests.support.worker_world import PATIENCE_SECONDS, make_worker
+from tests.support.worker_world import PATIENCE_SECONDS
 
 ITEMS = Table("items", partition_key="id")
 
@@ -32,25 +33,6 @@ async def hold(lock):
 async def contend(lock):
     """Wait for a lock, which binds it to the running loop."""
     await asyncio.gather(hold(lock), hold(lock))
-
-
-def on_threads(handler, count):
-    world = Fakes()
-    sent = [world.send() for _ in range(count)]
-    world.deliver(world.consumer(handler, concurrency=count), remaining=900)
-    return [(world.row(one).state, world.row(one).attempts) for one in sent]
-
-
-def in_a_worker(handler, count):
-    world = Fakes()
-    sent = [world.send() for _ in range(count)]
-    make_worker(world, handler, concurrency=count).run()
-    return [(world.row(one).state, world.row(one).attempts) for one in sent]
-
-
-def in_the_test_kit(handler, count):
-    results = [run(handler, max_attempts=1) for _ in range(count)]
-    return [(result.error or "COMPLETED", result.attempts) for result in results]
 
 
 @pytest.mark.parametrize("consume", [on_threads, in_a_worker, in_the_test_kit])
@@ -175,18 +157,12 @@ def test_a_failed_handlers_tasks_are_canceled_before_its_next_attempt():
     assert type(run(handle, max_attempts=2).error) is KeyError
 
 
-def pool_library():
-    library = {"__name__": "pool", "__file__": "/site-packages/pool.py", "asyncio": asyncio}
-    source = (
+def test_a_task_that_a_library_starts_for_itself_serves_a_load_and_later_messages():
+    library = installed_library(
+        "import asyncio\n"
         "async def serve(jobs):\n while job := await jobs.get(): job.set()\n"
         "def start(jobs): return asyncio.create_task(serve(jobs))"
     )
-    exec(compile(source, library["__file__"], "exec"), library)  # noqa: S102 - stands in for an installed package
-    return library
-
-
-def test_a_task_that_a_library_starts_for_itself_serves_a_load_and_later_messages():
-    library = pool_library()
     jobs, servers = asyncio.Queue(), []
 
     async def ask(*_):
@@ -195,7 +171,7 @@ def test_a_task_that_a_library_starts_for_itself_serves_a_load_and_later_message
 
     async def handle(_, tx):
         if not servers:
-            servers.append(library["start"](jobs))
+            servers.append(library.start(jobs))
         await ask()
         tx.load([1], ask)
 
@@ -281,3 +257,29 @@ def test_slow_downloads_overlap(monkeypatch):
         message.read()
 
     assert on_threads(handle, 3) == [("COMPLETED", 1)] * 3
+
+
+def test_an_object_from_another_loop_is_explained_until_it_is_created_on_first_use():
+    at_import, locks = asyncio.Lock(), []
+    asyncio.run(contend(at_import))
+
+    async def on_first_use(*_):
+        locks[:] = locks or [asyncio.Lock()]
+        await contend(locks[0])
+
+    error = run(lambda *_: contend(at_import), max_attempts=1).error
+    assert (type(error), type(error.__cause__), "on first use" in str(error)) == (InvalidSetting, RuntimeError, True)
+    assert in_the_test_kit(on_first_use, 2) == [("COMPLETED", 1)] * 2
+
+
+@pytest.mark.parametrize("has_nest_asyncio", [False, True])
+def test_a_nested_run_fails_at_once_and_can_be_caught_only_without_nest_asyncio(has_nest_asyncio, monkeypatch):
+    if has_nest_asyncio:  # tests/integration/installs tries the real one
+        monkeypatch.setattr(asyncio, "_nest_patched", True, raising=False)
+
+    async def handle(*_):
+        loop = asyncio.get_running_loop()
+        with suppress(Exception):
+            loop.run_until_complete(loop.create_future())
+
+    assert ("nest_asyncio" in str(run(handle, max_attempts=1).error)) == has_nest_asyncio
