@@ -42,6 +42,7 @@ if TYPE_CHECKING:
         UploadRefused,
     )
     from claim_check.handler.calling import expecting
+    from claim_check.handler.frameworks.orms import safe_to_repeat
     from claim_check.handler.message import Message
     from claim_check.handler.router import Router
     from claim_check.handlers import lambda_handler
@@ -105,11 +106,13 @@ __all__ = [
     "Worker",
     "expecting",
     "lambda_handler",
+    "safe_to_repeat",
 ]
 
 _NAMES_BY_MODULE: Final = {
     "consume.batch": "Consumer",
     "handler.calling": "expecting",
+    "handler.frameworks.orms": "safe_to_repeat",
     "handler.message": "Message",
     "handler.router": "Router",
     "dynamodb.transaction": "Transaction",

@@ -23,6 +23,7 @@ from psycopg.rows import dict_row
 from sqlalchemy.ext.asyncio import AsyncSession, async_scoped_session, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Session, scoped_session, sessionmaker
 
+from claim_check import safe_to_repeat
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, InvalidSetting
 from claim_check.testing import InMemoryOutbox, run
 from demo.waiting import wait_until
@@ -294,25 +295,61 @@ def test_a_handler_that_writes_with_its_own_engine_is_rejected(world, address, u
     assert world.orders() == ["inside"]
 
 
-@pytest.mark.parametrize(
-    "filter_options, orders",
-    [
-        ({"message": "the handler writes through"}, ["a"]),
-        ({"category": RuntimeWarning}, ["a"]),
-        ({"category": RuntimeWarning, "module": "numpy"}, []),
-        ({}, []),
-    ],
-    ids=["message", "category", "another module", "everything"],
-)
-def test_only_a_specific_filter_allows_a_write_outside_the_transaction(world, engine, filter_options, orders):
-    def handle(_message, _tx):
-        with suppress(Exception), engine.begin() as own:
-            own.exec_driver_sql("INSERT INTO orders VALUES ('a') ON CONFLICT DO NOTHING")
+def upsert(engine, name="a"):
+    with suppress(Exception), engine.begin() as own:
+        own.execute(sa.text("INSERT INTO orders VALUES (:id) ON CONFLICT DO NOTHING"), {"id": name})
 
-    with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", **filter_options)
-        result = run(handle, crashes=1)
-    assert (bool(result.dead_lettered), world.orders()) == (not orders, orders)
+
+def in_a_block(engine):
+    with safe_to_repeat():
+        upsert(engine)
+
+
+async def in_a_task_of_a_block(engine):
+    with safe_to_repeat():
+        await asyncio.create_task(asyncio.to_thread(upsert, engine))
+
+
+@safe_to_repeat()
+async def in_a_decorated_coroutine(engine):
+    await asyncio.sleep(0)
+    upsert(engine)
+
+
+@pytest.mark.parametrize(
+    "write", [in_a_block, in_a_task_of_a_block, safe_to_repeat()(upsert), in_a_decorated_coroutine]
+)
+def test_a_write_that_is_safe_to_repeat_is_allowed(world, engine, write):
+    assert (run(lambda *_: write(engine), crashes=1).dead_lettered, world.orders()) == (None, ["a"])
+
+
+def after_a_block(engine):
+    with suppress(KeyError), safe_to_repeat():
+        raise KeyError
+    upsert(engine)
+
+
+async def beside_a_block(engine):
+    sibling = asyncio.create_task(asyncio.to_thread(upsert, engine))
+    with safe_to_repeat():
+        await sibling
+
+
+@pytest.mark.parametrize("write", [upsert, after_a_block, beside_a_block])
+def test_only_the_handlers_own_block_allows_a_write_outside_the_transaction(world, engine, write):
+    with warnings.catch_warnings(), safe_to_repeat():
+        warnings.simplefilter("ignore", RuntimeWarning)
+        result = run(lambda *_: write(engine), max_attempts=1)
+    assert ("safe_to_repeat()" in str(result.error), world.orders()) == (True, [])
+
+
+def test_a_token_in_a_safe_block_allows_later_writes(world, engine):
+    def handle(message):
+        safe_to_repeat()(upsert)(engine, message.effect_token)
+        upsert(engine)
+
+    assert (run(safe_to_repeat()(lambda _message: None)).error, run(handle).error) == (None, None)
+    assert len(world.orders()) == 2
 
 
 def test_a_handler_can_write_to_sqlite_in_memory():

@@ -7,15 +7,15 @@ they would be repeated after a crash. In a load, they can be lost too, if they'r
 
 from __future__ import annotations
 
+import inspect
 import re
 import sys
 import threading
-import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import cache
-from typing import Any, Final
+from functools import cache, wraps
+from typing import Any, Final, TypeVar, cast
 from weakref import WeakSet
 
 from claim_check.errors import CommitFailed, InvalidSetting
@@ -28,9 +28,10 @@ _WRITE: Final = (
 )
 
 _OUTSIDE: Final = (
-    "the handler writes through {} outside its transaction, so a retry or a crash would repeat this write. Fix: {}, "
-    "or first insert message.effect_token into a unique column in the same transaction, and skip the work if it "
-    "exists. For a load, or a write that's safe to repeat, see docs/guides/orms.md#use-django"
+    "the handler writes through {} outside its transaction, so a retry or a crash would repeat this write. Fix: if "
+    "that's harmless, make the write inside 'with claim_check.safe_to_repeat():'. Otherwise {}, or first insert "
+    "message.effect_token into a unique column in the same transaction, and skip the work if it exists. For a load, "
+    "see docs/guides/orms.md#use-django-in-a-load"
 )
 _UNCOMMITTED: Final = (
     "apply(batch, tx) left the ORM's writes uncommitted, so a pause or an error would lose them. Fix: in apply, give "
@@ -40,6 +41,8 @@ _DJANGO_FIX: Final = "write through tx"
 _SQLALCHEMY_FIX: Final = "create the engine with creator=tx.join"
 
 _DJANGO_WITH_HEALTH_CHECKS: Final = (4, 1)
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class _Handling:
@@ -61,6 +64,8 @@ _handling: Final[ContextVar[_Handling | None]] = ContextVar("the message of a ha
 _batch_writes: Final[ContextVar[list[Callable[[], bool]] | None]] = ContextVar("the writes of a batch", default=None)
 """For each ORM write that a load's ``apply`` has made, a function that says whether it's still uncommitted."""
 
+_repeatable_blocks: Final[ContextVar[frozenset[object]]] = ContextVar("safe_to_repeat blocks", default=frozenset())
+
 _begun_by_handlers: Final[WeakSet[Any]] = WeakSet()
 """The SQLAlchemy connections whose latest transaction was begun by a handler, rather than by a test fixture."""
 
@@ -68,6 +73,45 @@ _django_connections: Final[WeakSet[Any]] = WeakSet()
 """The Django connections of all threads, because an async handler runs its queries in a ``sync_to_async`` thread."""
 
 _lock: Final = PerProcess(threading.Lock)
+
+
+def safe_to_repeat() -> SafeToRepeat:
+    """Allow ORM writes outside the handler's transaction, where repeating them is harmless.
+
+    ::
+
+        with safe_to_repeat():
+            Tenant.objects.get_or_create(name=message.tenant_id)
+
+    Without this, a write through Django, or through a SQLAlchemy engine that doesn't use ``tx.join``, fails the
+    attempt. Such a write stays if the attempt fails, and a retry makes it again, possibly after a newer event's.
+
+    Returns:
+        A context manager for use in a handler. It covers the tasks and threads that its block starts. You can also
+        decorate a sync or async function with it, as in ``@safe_to_repeat()``.
+    """
+    return SafeToRepeat()
+
+
+class SafeToRepeat:
+    """One `safe_to_repeat` block. It keeps no reset token, because a generator can be closed in another context."""
+
+    def __enter__(self) -> None:
+        _repeatable_blocks.set(_repeatable_blocks.get() | {self})
+
+    def __exit__(self, *_: object) -> None:
+        _repeatable_blocks.set(_repeatable_blocks.get() - {self})
+
+    def __call__(self, function: _Function) -> _Function:
+        def call(*arguments: object, **options: object) -> object:
+            with SafeToRepeat():
+                return function(*arguments, **options)
+
+        async def call_async(*arguments: object, **options: object) -> object:
+            with SafeToRepeat():
+                return await function(*arguments, **options)
+
+        return cast("_Function", wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
 
 
 @contextmanager
@@ -79,9 +123,11 @@ def watching_orms(effect_token: str | None = None) -> Iterator[None]:
     django_connections = _connections_of_this_thread()
     _request_health_checks(django_connections)
     token = _handling.set(None if effect_token is None else _Handling(effect_token, django_connections))
+    outer_blocks = _repeatable_blocks.set(frozenset())  # a block around a worker or a test doesn't cover its messages
     try:
         yield
     finally:
+        _repeatable_blocks.reset(outer_blocks)
         _handling.reset(token)
         close_django_connections(only_pooled=True)  # a pool may have fewer connections than there are threads
 
@@ -112,24 +158,8 @@ def _check_write(statement: object, values: object, library: str, fix: str) -> N
     if handling is None or handling.is_guarded:
         return
     handling.is_guarded = _contains(values, handling.effect_token)
-    if handling.is_guarded or re.match(_WRITE, str(statement)) is None:
-        return
-    text = _OUTSIDE.format(library, fix)
-    if not _is_allowed_by_filter(text):
-        refuse(InvalidSetting(text))
-
-
-def _is_allowed_by_filter(text: str) -> bool:
-    """Return whether the application has declared its writes safe to repeat, by ignoring them as a `RuntimeWarning`.
-
-    A filter for every warning doesn't count, and neither does another library's filter for its own module.
-    """
-    return any(
-        action == "ignore"
-        and issubclass(RuntimeWarning, category)
-        and (re.match(message, text) if message else category is RuntimeWarning and module is None)
-        for action, message, category, module, _ in warnings.filters
-    )
+    if not handling.is_guarded and not _repeatable_blocks.get() and re.match(_WRITE, str(statement)):
+        refuse(InvalidSetting(_OUTSIDE.format(library, fix)))
 
 
 def _contains(values: object, text: str) -> bool:
