@@ -277,7 +277,7 @@ def load_of_new_events(pipeline):
 
 
 def load_of_events(pipeline):
-    """A paused load that has only staged events. It has passed over one duplicate, and another one lies ahead."""
+    """A paused load that has only staged events. It has met one duplicate, and another one lies ahead."""
     pipeline.stage(event_for_row(IDS[1]), event_for_row(IDS[-2]))
     pipeline.publish(file_of(PLAIN_ORDERS))
     pipeline.handle(pausing(pipeline).staging(pipeline.outbox()))
