@@ -121,7 +121,7 @@ def once_per_form(action: Callable[[], Response | str]) -> Callable[[], Response
 
 def result_page(heading: str, text: str, *, succeeded: bool = True) -> str:
     """Render the result of an action. Any text after ``Fix:`` goes in a separate paragraph."""
-    data = [value for _, value in request.values.items(multi=True)]  # an error can quote any parameter
+    data = [value for values in request.values.listvalues() for value in values]  # an error can quote any parameter
     fix = ""
     if separator := next(outside_of(data, r"\. Fix: ", text), None):
         fix = text[separator.end() :]
