@@ -19,7 +19,7 @@ from claim_check_ops.cli import app
 from claim_check_ops.operations.status.collect import Region
 from claim_check_ops.operations.status.facts import EventSourceMapping
 from claim_check_ops.shell import aws
-from tests.support.fakes.aws_clients import FakeCloudWatch, FakeLambda, FakeSqs, FakeSts
+from tests.support.fakes.aws_clients import FakeCloudWatch, FakeLambda, FakeSns, FakeSqs, FakeSts
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.fakes.stacks import FakeStacks
 
@@ -59,6 +59,16 @@ def row(state: InboxState, identity: str, **fields: Any) -> InboxRow:
     return InboxRow(state=state, **{**known, **fields})
 
 
+TOPIC = "arn:aws:sns:us-east-1:123456789012:oncall"
+QUIET_ALARM: dict[str, object] = {
+    "AlarmName": "DeadLetters Shop/documents",
+    "AlarmDescription": "documents: Messages were dead-lettered. Runbook: docs/runbook.md#alarm-deadletters",
+    "StateValue": "OK",
+    "ActionsEnabled": True,
+    "AlarmActions": ["arn:aws:lambda:us-east-1:123456789012:function:pager", TOPIC],
+}
+
+
 def reader(*rows: InboxRow) -> FakeInboxReader:
     return FakeInboxReader({row.key: row for row in rows})
 
@@ -73,9 +83,10 @@ class Services:
     sqs: FakeSqs = field(default_factory=FakeSqs)
     cloudwatch: FakeCloudWatch = field(default_factory=FakeCloudWatch)
     functions: FakeLambda = field(default_factory=lambda: FakeLambda(mapped_queue="documents"))
+    sns: FakeSns = field(default_factory=FakeSns)
 
     def client(self, service: str) -> Any:
-        clients = {"sqs": self.sqs, "cloudwatch": self.cloudwatch, "lambda": self.functions}
+        clients = {"sqs": self.sqs, "sns": self.sns, "cloudwatch": self.cloudwatch, "lambda": self.functions}
         return (clients | {"sts": FakeSts(), "cloudformation": FakeStacks()})[service]
 
     def region(self, stuck_after: float = 3600) -> Region:

@@ -65,8 +65,8 @@ def status(
     the queue's metrics confirm it, which takes a few minutes. A smaller loss shows up only when the events become
     stuck.
 
-    For `load_from`, the bucket's notifications and its EventBridge rules are checked. If you aren't allowed to read
-    those settings, the command only prints a note.
+    For `load_from`, the bucket's notifications and its EventBridge rules are checked, and so are the subscribers of
+    each alarm topic. If you aren't allowed to read those settings, the command only prints a note.
 
     If you can't decrypt the environment variables of one of the library's functions, it's listed as unknown. The
     command then doesn't look for the queues and rows of removed pipelines, because they could be that function's.
@@ -84,8 +84,9 @@ def status(
     being completed, the oldest message is too old, invocations fail, a dead-letter queue has messages, work is stuck, a
     handler hangs, crashes, or triggers itself, a message group is blocked, nothing polls a queue, notifications of
     uploaded files can't reach their queue, unfinished events have lost their messages, a removed pipeline's queue has
-    messages, an outbox isn't sending, a webhook endpoint is failing, a PostgreSQL session blocks handlers, or an alarm
-    is in ALARM. Exits with 2 if nothing is known to be wrong but something couldn't be read, or on a usage error.
+    messages, an outbox isn't sending, a webhook endpoint is failing, a PostgreSQL session blocks handlers, an alarm is
+    in ALARM, or an alarm topic has no confirmed subscriber. Exits with 2 if nothing is known to be wrong but something
+    couldn't be read, or on a usage error.
     """
     cache = MinuteCache(local=running_command().local)
     with terminal.exit_codes():

@@ -55,6 +55,9 @@ def verify(
     if the bucket sends no events to EventBridge, or if the EventBridge rule is disabled or missing. If you aren't
     allowed to read those settings, the command says so, and the exit code isn't affected.
 
+    A check also fails if the stack's alarms notify a topic that has no confirmed subscriber. If you aren't allowed to
+    read the topic, the command only says so.
+
     A subscription isn't tested if its filter matches a field only by numbers or by patterns, such as prefixes. A FIFO
     queue without a dead-letter queue gets only the events that are meant to succeed.
 
@@ -84,7 +87,7 @@ def _show(plan: Plan, *, as_json: bool) -> None:
     held = sum(check.holds for check in plan.checks)
     notes = [f"{held} of {counted(len(plan.checks), 'check')} passed ({about})"]
     start_failures = list(dict.fromkeys(check.start_failure for check in plan.checks if check.start_failure))
-    notes += start_failures
+    notes += start_failures + plan.fixes
     notes += [f"Not tested: {reason}" for reason in plan.not_tested]
     notes += [f"Not deleted: {what}" for what in plan.left]
     if any(ErrorCode.MISSING_PAYLOAD in check.expected for check in plan.checks):
@@ -95,6 +98,7 @@ def _show(plan: Plan, *, as_json: bool) -> None:
             "succeeded": plan.succeeded,
             "checks": results,
             "start_failures": start_failures,
+            "fixes": plan.fixes,
             "not_tested": plan.not_tested,
             "left": plan.left,
         },

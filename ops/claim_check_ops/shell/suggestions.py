@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 _COMPONENT: Final = frozenset({"--component", "--consumer", "--function", "--ingest", "--outbox", "--table"})
 """The options that select a component. ``--database`` is left out, because its URL can contain a password."""
@@ -118,6 +119,12 @@ _running: Final = [RunningCommand()]  # not a context variable, because every th
 def running_command() -> RunningCommand:
     """Return the running command. Outside of a command, it has no options."""
     return _running[-1]
+
+
+def is_emulator() -> bool:
+    """Return whether the running command uses the emulator, through either ``--local`` or ``AWS_ENDPOINT_URL``."""
+    host = urlsplit(os.environ.get("AWS_ENDPOINT_URL", "")).hostname
+    return running_command().local or host in {"127.0.0.1", "localhost"}
 
 
 @contextmanager

@@ -93,6 +93,20 @@ class FakeSqs(QueueTags):
 
 
 @dataclass
+class FakeSns:
+    """An SNS client that lists these values of ``SubscriptionArn`` for any topic, one on each page, or fails."""
+
+    subscriptions: list[str] = field(default_factory=list)
+    error: str | None = None
+
+    def get_paginator(self, operation: str) -> Any:
+        assert operation == "list_subscriptions_by_topic"
+        if self.error:
+            raise ClientError({"Error": {"Code": self.error}}, "ListSubscriptionsByTopic")
+        return _Pages(lambda **_: [{"Subscriptions": [{"SubscriptionArn": arn}]} for arn in self.subscriptions])
+
+
+@dataclass
 class FakeCloudWatch:
     """A CloudWatch client with per-minute metrics, keyed by resource and metric name, and with firing alarms."""
 
@@ -114,4 +128,7 @@ class FakeCloudWatch:
         if operation == "get_metric_data":
             return _Pages(lambda **request: [self.get_metric_data(**request)])
         assert operation == "describe_alarms"
-        return _Pages(lambda **_: [{"MetricAlarms": self.alarms}])
+        return _Pages(lambda **request: [{"MetricAlarms": self._alarms_in(request.get("StateValue"))}])
+
+    def _alarms_in(self, state: str | None) -> list[dict[str, object]]:
+        return [alarm for alarm in self.alarms if state in {None, alarm.get("StateValue", "ALARM")}]

@@ -43,6 +43,7 @@ from claim_check_ops.discovery.inventory import (
     unreadable,
     why_unreadable,
 )
+from claim_check_ops.operations.alarm_topics import ALARM_SECTION, notifications, topic_faults
 from claim_check_ops.operations.dlq.announcement import Running, running
 from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.events.lookup import some_completed_rows
@@ -83,9 +84,6 @@ MAX_ENDPOINTS: Final = 20
 
 OWN_QUEUE: Final = re.compile(r"-(?!20\d\d[01]\d[0-3]\d)[0-9A-F]{8}(\.fifo)?$")  # a date is no hash
 """Matches the hash suffix that `MessageQueue` gives to source queue names. CloudFormation names the other queues."""
-
-_ALARM_SECTION: Final = "#alarm-"
-"""The marker that identifies the constructs' alarms, whose descriptions end with a link to a runbook section."""
 
 _UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 _UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
@@ -205,7 +203,11 @@ def collect_status(
 
     names = {resource.get("PhysicalResourceId") for name in stacks for resource in inventory.stack_resources(name)}
     components += _add_alarms(components, alarms.result() or (), lambda alarm: whole_account or alarm.name in names)
-    if failed_reads := account_reads.failed + component_reads.failed:
+    with ParallelReads() as topic_reads:
+        if alarms.result() is not None:  # otherwise, the same error would be reported twice
+            in_scope = None if whole_account else names | {component.name for component in components}
+            components += topic_reads.start("alarm topics", _silent_topics, in_scope).result() or ()
+    if failed_reads := account_reads.failed + component_reads.failed + topic_reads.failed:
         components.append(Component(kind="account", name=account, findings=list(checks.unknown(failed_reads))))
     components.sort(key=attrgetter("rank"))
     return Status(account=account, region=sqs.meta.region_name, at=iso(time.time()), components=components)
@@ -453,11 +455,25 @@ def read_alarms(cloudwatch: CloudWatchClient) -> list[Alarm]:
         cloudwatch, "describe_alarms", "MetricAlarms", StateValue="ALARM", AlarmTypes=["MetricAlarm"]
     ):
         description = alarm.get("AlarmDescription", "")
-        if alarm.get("ActionsEnabled") and _ALARM_SECTION in description:
+        if alarm.get("ActionsEnabled") and ALARM_SECTION in description:
             component = description.partition(": ")[0]
             runbook = description.rpartition(" ")[2]
             alarms.append(Alarm(name=alarm["AlarmName"], component=component, runbook=runbook))
     return alarms
+
+
+def _silent_topics(names: Collection[str | None] | None) -> list[Component]:
+    """Check the topics of the alarms and components with these names, or of all alarms."""
+    actions = once_a_minute("alarm actions", notifications)
+    actions = [one for one in actions if names is None or one.alarm in names or one.component in names]
+    return [
+        Component(
+            kind="topic",
+            name=fault.example.topic_name,
+            findings=[Finding(fault.text, fault.command(), severity="problem" if fault.is_certain else "note")],
+        )
+        for fault in topic_faults(actions)
+    ]
 
 
 def _read_mappings(inventory: Inventory) -> list[EventSourceMapping]:

@@ -6,7 +6,6 @@ a metric's value belongs to from the current time.
 
 from __future__ import annotations
 
-import os
 import threading
 import time
 from collections import defaultdict
@@ -14,7 +13,8 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final, TypeVar, cast
-from urllib.parse import urlsplit
+
+from claim_check_ops.shell.suggestions import is_emulator
 
 _Value = TypeVar("_Value")
 
@@ -25,9 +25,8 @@ class MinuteCache:
     """The results of the current minute's successful reads. Threads can share it."""
 
     def __init__(self, *, local: bool) -> None:
-        """Cache nothing on the emulator, which a shell selects with either ``--local`` or ``AWS_ENDPOINT_URL``."""
-        host = urlsplit(os.environ.get("AWS_ENDPOINT_URL", "")).hostname
-        self._is_emulator = local or host in {"127.0.0.1", "localhost"}
+        """Cache nothing on the emulator."""
+        self._is_emulator = local or is_emulator()
         self._lock = threading.Lock()
         self._key_locks = defaultdict[Hashable, threading.Lock](threading.Lock)
         self._results: dict[Hashable, tuple[float, object]] = {}

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import Final
 
 from claim_check.aws.session import shared
 from claim_check.settings import ConsumerSettings
@@ -12,6 +13,7 @@ from claim_check_ops.discovery.catalog import discover
 from claim_check_ops.discovery.components import Consumer, Ingest, Outbox
 from claim_check_ops.discovery.file_routes import RouteFault, route_faults
 from claim_check_ops.discovery.inventory import DeploymentNotFound, unreadable, why_unreadable
+from claim_check_ops.operations.alarm_topics import notifications, topic_faults
 from claim_check_ops.operations.verify.checks import (
     ERRORS,
     Check,
@@ -29,6 +31,8 @@ from claim_check_ops.operations.verify.subscriptions import subscriptions_in
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
 
+_ALARM: Final = "AWS::CloudWatch::Alarm"
+
 
 @dataclass(slots=True)
 class Plan:
@@ -37,6 +41,7 @@ class Plan:
     tests: list[Test] = field(default_factory=list)
     checks: list[Check] = field(default_factory=list)
     not_tested: list[str] = field(default_factory=list)
+    fixes: list[str] = field(default_factory=list)
     left: list[str] = field(default_factory=list)
     was_interrupted: bool = False
 
@@ -77,6 +82,22 @@ class Plan:
                 )
         self.not_tested += [without_accounts(f"{settings.consumer}: {text}") for text in _not_tested(settings, faults)]
 
+    def add_alarm_topics(self, alarms: Collection[str]) -> None:
+        """Add a failing check for each topic through which these alarms would reach nobody."""
+        try:
+            faults = topic_faults(one for one in notifications() if one.alarm in alarms) if alarms else []
+        except ERRORS as error:
+            self.not_tested.append(f"whether alarms reach anyone: {error_text(error)}")
+            return
+        for fault in faults:
+            name = without_accounts(f"topic {fault.example.topic_name}")
+            if not fault.is_certain:
+                self.not_tested.append(f"{name}: {fault.text}")
+                continue
+            self.checks.append(Check(name, "nothing", "a confirmed subscriber", iter(["none"])))
+            command = fault.command(names_account=False)
+            self.fixes.append(f"{name}: {fault.text}" + (f": `{command}`" if command else ""))
+
 
 def plan_for(stack: str, *, other_subscribers: bool) -> Plan:
     """Prepare the tests for a stack, without sending anything."""
@@ -104,6 +125,8 @@ def plan_for(stack: str, *, other_subscribers: bool) -> Plan:
         fix = f"name one of its nested stacks: {', '.join(nested)}" if nested else "name another stack"
         raise DeploymentNotFound(f"Stack {stack} has no consumer, outbox or ingest. Fix: {fix}")
     plan.not_tested += [f"nested stack {name}. Fix: run this command for that stack too" for name in nested]
+    resources = catalog.inventory.stack_resources(stack)
+    plan.add_alarm_topics({one.get("PhysicalResourceId", "") for one in resources if one["ResourceType"] == _ALARM})
     return plan
 
 

@@ -20,6 +20,8 @@ from tests.support.status_world import (
     DLQ,
     IN_FLIGHT,
     QUEUE,
+    QUIET_ALARM,
+    TOPIC,
     VARIABLES,
     VISIBLE,
     Command,
@@ -67,6 +69,43 @@ def test_unreadable_queue_is_reported_as_unknown_and_exits_with_2(command: Comma
     assert f"queue unknown: SQS {error}" in out
     command.rows(row("FAILED", "a", updated_at=START - 3601))
     assert command.run("status")[0] == 1, "something is wrong for certain"
+
+
+@pytest.mark.parametrize(
+    "subscriptions, error, exit_code, words",
+    [
+        ([], None, 1, "subscribe your address"),
+        (["Deleted"], None, 1, "subscribe your address"),
+        (["PendingConfirmation"], None, 1, "confirm the pending subscription"),
+        (["PendingConfirmation", f"{TOPIC}:1"], None, 0, "healthy: 1 of 1"),
+        ([], "AuthorizationError", 0, "could not be read (sns:ListSubscriptionsByTopic): AuthorizationError"),
+        ([], "NotFound", 1, "topic doesn't exist"),
+    ],
+)
+def test_an_alarm_topic_needs_a_confirmed_subscriber(
+    command: Command, *, subscriptions: list[str], error: str | None, exit_code: int, words: str
+) -> None:
+    command.services.cloudwatch.alarms = [QUIET_ALARM, QUIET_ALARM | {"AlarmName": "Another"}]
+    command.services.sns.subscriptions = subscriptions
+    command.services.sns.error = error
+    code, out, _ = command.run("status")
+    assert (code, out.count(words)) == (exit_code, 1)
+    assert (f"--notification-endpoint ADDRESS --topic-arn {TOPIC}" in out) == (exit_code == 1 and not error)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [{"ActionsEnabled": False}, {"AlarmDescription": "Someone else's"}, {"AlarmDescription": "other: #alarm-a"}],
+)
+def test_the_topic_of_an_unrelated_or_disabled_alarm_is_ignored(command: Command, change: dict[str, object]) -> None:
+    command.services.cloudwatch.alarms = [QUIET_ALARM | change]
+    assert command.run("status", "--consumer", "documents")[0] == 0
+
+
+def test_alarm_topics_need_no_subscriber_on_the_emulator(command: Command, monkeypatch: pytest.MonkeyPatch) -> None:
+    command.services.cloudwatch.alarms = [QUIET_ALARM]
+    monkeypatch.setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:1")
+    assert command.run("status")[0] == 0
 
 
 def test_watch_refreshes_until_it_is_interrupted(command: Command, monkeypatch: pytest.MonkeyPatch) -> None:

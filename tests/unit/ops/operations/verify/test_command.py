@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import signal
 from collections.abc import Iterator
 from contextlib import nullcontext
@@ -22,7 +23,7 @@ from claim_check_ops.operations.verify import plan
 from claim_check_ops.operations.verify.checks import Check, Steps, run
 from claim_check_ops.operations.verify.consumers import ConsumerTest
 from claim_check_ops.shell import aws
-from tests.support.status_world import VARIABLES
+from tests.support.status_world import QUIET_ALARM, TOPIC, VARIABLES, Command
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -81,6 +82,32 @@ def test_result_omits_the_session_token_that_a_signature_error_quotes() -> None:
     check = Check("orders", "event", "completed", steps())
     run([check], timeout=float("inf"))
     assert check.found.endswith("No match.")
+
+
+@pytest.mark.parametrize(
+    "subscriptions, error, exit_code",
+    [(["PendingConfirmation"], None, 1), ([f"{TOPIC}:1"], None, 0), ([], "AuthorizationError", 0)],
+)
+def test_verify_fails_if_the_stacks_alarms_reach_nobody(
+    monkeypatch: pytest.MonkeyPatch, subscriptions: list[str], error: str | None, exit_code: int
+) -> None:
+    cli = Command(monkeypatch)
+    of_other_stack = QUIET_ALARM | {"AlarmName": "Other", "AlarmActions": [f"{TOPIC}-other"]}
+    cli.services.cloudwatch.alarms = [QUIET_ALARM, of_other_stack]
+    cli.services.sns.subscriptions = subscriptions
+    cli.services.sns.error = error
+    alarm = {"ResourceType": "AWS::CloudWatch::Alarm", "PhysicalResourceId": QUIET_ALARM["AlarmName"]}
+    passing = SimpleNamespace(name="a", checks=lambda: [Check("a", "event", "ok", iter(["ok"]))], clean_up=len)
+    sqs = SimpleNamespace(meta=SimpleNamespace(endpoint_url=""))
+    monkeypatch.setattr(Catalog, "functions", lambda *_: [DeployedFunction("orders", VARIABLES)])
+    monkeypatch.setattr(Inventory, "stack_resources", lambda *_: [alarm])
+    monkeypatch.setattr(plan, "ConsumerTest", lambda _: passing)
+    monkeypatch.setattr(command, "shared", lambda: SimpleNamespace(sqs=sqs))
+    code, out, _ = cli.run("verify", "Shop", "--json")
+    report = json.loads(out)
+    assert (code, len(report["fixes"]), len(report["not_tested"])) == (exit_code, exit_code, bool(error))
+    shown = cli.run("verify", "Shop")[1]
+    assert ("'MetricAlarms[0].AlarmActions[1]'" in shown, "123456789012" in shown + out) == (bool(exit_code), False)
 
 
 def test_scheduled_rule_that_is_named_like_a_subscription_is_not_tested(monkeypatch: pytest.MonkeyPatch) -> None:
