@@ -11,7 +11,7 @@ The last one is used unless the bucket's template has one of the others, which w
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, cast
 
 from aws_cdk import CfnResource, RemovalPolicy, Stack
@@ -31,7 +31,7 @@ from claim_check_cdk.rules.bucket_events import (
     custom_resources_of,
     overwriters_of,
 )
-from claim_check_cdk.rules.findings import Finding, check_final_template, check_resource
+from claim_check_cdk.rules.findings import Finding, check_final_template, check_resource, rule
 from claim_check_cdk.rules.template import Resource, Templates
 
 _CDK_HANDLER: Final = "BucketNotificationsHandler"
@@ -98,21 +98,15 @@ class _EventBridgeSetting(Construct):
                 stack.node.try_remove_child(handler.node.id)
 
     def _keep_import(self, bucket: Resource, custom: Resource) -> None:
-        _skip_deletion(self._custom, custom)
+        _protect_other_imports(custom, custom_resources_of(bucket))
         if condition := self._cfn.cfn_options.condition:
             for resource in self.node.find_all():
                 if isinstance(resource, CfnResource):
                     resource.cfn_options.condition = condition
 
-        # Two custom resources would lose each other's changes, and S3 can reject a change during that of the policy.
         policy = bucket.templates.resource_of(self._bucket.policy) if self._bucket.policy else None
-        for other in filter(None, [policy, *custom_resources_of(bucket)]):
-            if (
-                other is not custom
-                and other.template is bucket.template
-                and other.condition in {None, bucket.condition}
-            ):
-                add_dependency(self._custom, cast("CfnResource", other.construct))
+        if policy is not None:  # S3 can reject one change to a bucket during another.
+            _run_after(policy, custom)
 
         # Take the ID of the bucket's own custom resource. If the app removes its last add_event_notification(), that
         # resource is then updated. Otherwise it would be deleted after this one has run, and turn EventBridge off.
@@ -137,19 +131,19 @@ def _setting_of(bucket: s3.CfnBucket) -> object | None:
     return bucket.stack.node.try_find_child(_id_of_setting(bucket))
 
 
+@rule
 def _finish_import(templates: Templates, imported: s3.IBucket) -> Iterator[Finding]:
     """Check that the app's own notifications don't turn EventBridge off for a bucket that it also imports."""
-    cfn = _custom_resource(imported)
-    if custom := templates.resource_of(cfn):
-        _skip_deletion(cfn, custom)
+    if custom := templates.resource_of(_custom_resource(imported)):
+        name = custom.raw("BucketName")
+        of_bucket = [one for one in templates.of_type(CUSTOM_RESOURCE) if one.raw("BucketName") == name]
+        _protect_other_imports(custom, of_bucket)
     bucket = created_bucket(templates, imported)
     if bucket is None or not (overwriters := overwriters_of(bucket)):
         return
     cfn_bucket = cast("s3.CfnBucket", bucket.construct)
-    # An ingest's setting doesn't count, because it goes away with the ingest.
-    stays_on = not notifies_ingest(cfn_bucket) and all(
-        EVENT_BRIDGE in str(one.raw(NOTIFICATIONS)) for one in overwriters
-    )
+    is_on = all(EVENT_BRIDGE in str(one.raw(NOTIFICATIONS)) for one in overwriters)
+    stays_on = is_on and not notifies_ingest(cfn_bucket)  # An ingest's setting goes away with the ingest.
     if not stays_on and _setting_of(cfn_bucket) is None:
         yield Finding(
             "event-source",
@@ -162,14 +156,26 @@ def _finish_import(templates: Templates, imported: s3.IBucket) -> Iterator[Findi
         )
 
 
-def _skip_deletion(cfn: CfnResource, custom: Resource) -> None:
-    """Keep a custom resource that only turns on EventBridge from running when it's deleted.
+def _protect_other_imports(custom: Resource, of_bucket: Iterable[Resource]) -> None:
+    """Keep a custom resource from removing notifications that its stack adds through another import of the bucket.
 
-    It would leave EventBridge on anyway. But it would remove the notifications that its stack has added through any
-    other import of the bucket, and fail if the bucket is gone.
+    Two that run at once can lose each other's changes. And on deletion, each removes all that its stack has added.
     """
-    if custom.deletion_policy is None and custom.raw(NOTIFICATIONS) == {EVENT_BRIDGE: {}}:
-        cfn.apply_removal_policy(RemovalPolicy.RETAIN)
+    if not _only_enables(custom):
+        return
+    for other in of_bucket:
+        if other.template is custom.template and not _only_enables(other):
+            _run_after(other, custom)
+            cast("CfnResource", custom.construct).apply_removal_policy(RemovalPolicy.RETAIN)
+
+
+def _only_enables(custom: Resource) -> bool:
+    return bool(custom.raw(NOTIFICATIONS) == {EVENT_BRIDGE: {}})
+
+
+def _run_after(first: Resource, custom: Resource) -> None:
+    if first.template is custom.template and first.condition is None and not first.depends_on(custom):
+        add_dependency(cast("CfnResource", custom.construct), cast("CfnResource", first.construct))
 
 
 def _enable(bucket: s3.IBucket) -> None:

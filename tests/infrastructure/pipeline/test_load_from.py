@@ -221,7 +221,7 @@ def test_two_pipelines_merge_event_bridge_into_a_buckets_notifications_once_and_
     (custom,) = Template.from_stack(storage).find_resources(CUSTOM).values()
     assert custom["Properties"]["BucketName"] == storage.resolve(bucket.bucket_name)
     assert custom["Properties"]["NotificationConfiguration"] == {"EventBridgeConfiguration": {}}
-    assert (custom["Properties"]["Managed"], custom["DeletionPolicy"]) == (False, "Retain")
+    assert custom["Properties"]["Managed"] is False
     assert storage.get_logical_id(bucket.policy.node.default_child) in custom["DependsOn"]
 
 
@@ -240,28 +240,27 @@ def test_removing_a_buckets_last_notification_updates_its_custom_resource_instea
 
 
 @pytest.mark.slow
-def test_event_bridge_is_turned_on_after_the_notifications_of_an_import_and_under_the_buckets_condition():
+@pytest.mark.parametrize("is_created", [True, False])
+def test_adding_or_removing_load_from_keeps_the_notifications_of_another_import_in_its_stack(is_created):
     stack = new_stack()
-    bucket = s3.Bucket(stack, "Drops", bucket_name="drops", versioned=True)
-    always = cdk.CfnCondition(stack, "Always", expression=cdk.Fn.condition_equals(1, 1))
-    bucket.node.default_child.cfn_options.condition = always
+    bucket = s3.Bucket(stack, "Drops", bucket_name="drops", versioned=True) if is_created else imported(stack)
     make_pipeline(stack).load_from(bucket, **ACME)
     add_notification(imported(stack, "Again"))
     (other_id, other), (_, ours) = sorted(Template.from_stack(stack).find_resources(CUSTOM).items())
     assert other_id in ours["DependsOn"]
-    assert (ours["Condition"], ours["DeletionPolicy"], other.get("DeletionPolicy")) == ("Always", "Retain", None)
+    assert (ours["DeletionPolicy"], other.get("DeletionPolicy")) == ("Retain", None)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_notification, policy", [(False, "Retain"), (True, None)])
-def test_removing_load_from_changes_an_imported_bucket_only_if_the_import_has_notifications(has_notification, policy):
+def test_the_resources_that_turn_on_event_bridge_get_the_buckets_condition():
     stack = new_stack()
-    bucket = imported(stack)
+    bucket = s3.Bucket(cdk.Stack(stack.node.root, "Storage"), "Drops", bucket_name="drops", versioned=True)
+    condition = cdk.CfnCondition(bucket.stack, "InEurope", expression=cdk.Fn.condition_equals(cdk.Aws.REGION, "eu"))
+    bucket.node.default_child.cfn_options.condition = condition
     make_pipeline(stack).load_from(bucket, **ACME)
-    if has_notification:
-        add_notification(bucket)
-    (custom,) = Template.from_stack(stack).find_resources(CUSTOM).values()
-    assert custom.get("DeletionPolicy") == policy
+    made = Template.from_stack(bucket.stack).to_json()["Resources"].values()
+    users = [one for one in made if bucket.stack.get_logical_id(bucket.node.default_child) in str(one)]
+    assert {one.get("Condition") for one in users} == {"InEurope"}
 
 
 @pytest.mark.slow
