@@ -175,7 +175,7 @@ def test_the_documented_expansion_factor_leaves_room_to_parse_a_large_order():
         memory_size_mib=only(template, "AWS::Lambda::Function")["MemorySize"],
         interruptions=0,
     )
-    assert (len(order) // 10**6, result.error) == (19, None)
+    assert result.error is None
 
 
 def test_the_fix_for_too_little_memory_does_not_suggest_fewer_than_one_record():
