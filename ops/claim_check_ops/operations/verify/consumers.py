@@ -19,6 +19,7 @@ from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.source import is_json_type
 from claim_check.runtime import Runtime
+from claim_check.settings import ProducerSettings
 from claim_check.spec.object_keys import object_key
 from claim_check.spec.tables import dead_letter_key, inbox_key
 from claim_check.spec.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, TEST_PREFIX
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
     from claim_check.inbox import InboxReader, InboxRow
     from claim_check.publish.producer import Producer
     from claim_check.publish.sender import Published
-    from claim_check.settings import ConsumerSettings, ProducerSettings
+    from claim_check.settings import ConsumerSettings
 
 
 _OTHERS_SECONDS: Final = 10
