@@ -125,7 +125,7 @@ def test_redriving_a_message_requires_its_id_after_its_inbox_row_expires(account
     assert shop.applied() == {"order": 1}
 
 
-@pytest.mark.parametrize("day", [42.5, 55], ids=["some rows are left", "no row is left"])
+@pytest.mark.parametrize("day", [72.5, 85], ids=["some rows are left", "no row is left"])
 def test_a_catch_up_does_not_load_files_whose_rows_have_expired(account, shop, day):
     shop.deploy(with_drops)
     for number in range(10):
