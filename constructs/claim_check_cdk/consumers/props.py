@@ -49,8 +49,9 @@ class HandlerProps(FunctionProps, total=False):
     ``handler_package`` is named ``src``. There is no search if ``handler_package`` is a Python package."""
 
     expansion_factor: Annotated[float, Default(1.0)]
-    """The space that a payload takes up in your handler, as a multiple of the payload's size. For parsed JSON, it's
-    about 10. Used to size the function when ``payload_access`` is ``memory`` or ``file``."""
+    """The space that a payload takes up in your handler, as a multiple of the payload's size. Used to size the function
+    when ``payload_access`` is ``memory`` or ``file``. If you call ``json()`` or ``parse()``, use 30, which covers an
+    order with many short lines. With too low a factor, the function runs out of memory."""
     concurrent_records: int | None
     """How many messages one invocation processes at the same time. Defaults to the batch size, up to 10. More than 1
     turns on threads."""
@@ -130,9 +131,9 @@ class ConsumerProps(HandlerProps, total=False):
     payload_access: Annotated[PayloadAccess, Default("stream")]
     """How your handler reads payloads, which determines the function's size. With ``stream``, the handler can read
     payloads in any way, but reading a large payload may block until other messages free up space. ``memory`` reserves
-    enough memory for the worst case, in which all concurrent messages have payloads of the maximum size. ``file``
-    reserves temporary storage in the same way. With ``none``, the handler gets no payloads, and a pipeline's function
-    has no permission to read them."""
+    enough memory for the worst case, in which all concurrent messages have payloads of the maximum size, times
+    ``expansion_factor``. ``file`` reserves temporary storage in the same way. With ``none``, the handler gets no
+    payloads, and a pipeline's function has no permission to read them."""
 
 
 def archive_days(props: Mapping[str, Any]) -> int:
