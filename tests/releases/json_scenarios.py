@@ -309,7 +309,7 @@ def endpoints(cli):
 def verification(cli):
     check = Check(CONSUMER, "an event", "completed", iter(["completed"]))
     cli.clients["sqs"] = SimpleNamespace(meta=SimpleNamespace(endpoint_url="https://sqs"))
-    cli.patch.setattr(verify, "plan_for", lambda *_, **__: Plan(checks=[check]))
+    cli.patch.setattr(verify, "plan_for", lambda *_, **__: Plan(checks=[check], fixes=["subscribe"]))
     cli.run("verify", "Documents")
 
 
