@@ -209,17 +209,23 @@ def has_label(cells: Sequence[str]) -> bool:
 
 
 def is_total_in_footer(record: Record, above: Iterator[Record], *, follows_total: bool) -> bool:
-    """Return whether a skipped footer row has a total's label, or holds the sum of a column.
+    """Return whether a skipped footer row is a total, and so no loss.
 
-    ``Max`` can be a name, and ``average`` a rating, so only a sum's label counts wherever it stands.
+    One trait isn't enough: ``Max`` can be a name, ``Colgate Total`` a product, and the IDs 1 and 2 add up to 3.
     """
-    cells = [cell.lower().removesuffix(":") for cell in record[1]]
-    if any(cell in _CERTAIN_LABELS or cell in _SUM_LABELS or TOTAL in cell.split() for cell in cells):
+    cells = [cell.lower() for cell in record[1] if cell]
+    first = cells[0].removesuffix(":")
+    if first in (LABELS if follows_total else _CERTAIN_LABELS | _FOOTER_LABELS):
         return True
-    if next(filter(None, cells), "") in (LABELS if follows_total else _FOOTER_LABELS):
-        return True
-    min_rows = 2 if "" in cells else _ROWS_FOR_SUM_ALONE
-    return _ColumnSums(chain(above, [record])).has_sum(record, min_rows=min_rows)
+    sums = _ColumnSums(chain(above, [record]))
+    has_gap = sums.has_unusual_gap(record)
+    if labels := list(filter(is_label, cells)):
+        is_marked = has_gap or labels[0].endswith(":")
+        return is_marked or sums.has_only_sums(record, min_rows=0) or sums.has_unknown_sum(record)
+    if has_gap and all(map(_possible_amounts, cells)):
+        is_sum = sums.has_sum(record, min_rows=2) or sums.has_only_sums(record, min_rows=0)
+        return is_sum or sums.has_unknown_sum(record)
+    return sums.has_only_sums(record, min_rows=2 if has_gap else _ROWS_FOR_SUM_ALONE)
 
 
 @dataclass(slots=True)
@@ -253,6 +259,17 @@ class _ColumnSums:
                 if number and total.rows >= min_rows and abs(total.value - number) <= total.rounding_error:
                     return True
         return False
+
+    def has_only_sums(self, record: Record, *, min_rows: int) -> bool:
+        """Return whether every number in this row is the sum of its column. Zeros suffice only if ``min_rows`` is 0."""
+        self._read_up_to(record)
+        numbers = list(self._numbers(record))
+        columns = {key[0] for key, _ in numbers}
+        for key, number in numbers:
+            total = self._of_file[key]
+            if total.rows >= min_rows and abs(total.value - number) <= total.rounding_error:
+                columns.discard(key[0])
+        return not columns and any(number or not min_rows for _, number in numbers)
 
     def has_unknown_sum(self, record: Record) -> bool:
         """Return whether this row has a number in a column that mixes numbers with text since the latest total."""

@@ -88,6 +88,27 @@ def test_a_last_row_of_any_kind_is_not_skipped_as_a_footer(last_row, kind):
     assert "would skip line 3," in error_of(f"item,value\ntea,1\n{last_row}\n", model, format=FileFormat(footer_rows=1))
 
 
+@pytest.mark.parametrize(
+    "rows",
+    [
+        "7,Tea,5.50,\n8,Jam,7.25,\n9,Colgate Total 75ml,4.20,\n",
+        "7,Tea,5.50,\n8,Jam,7.25,\n9,Gum,4.20,refund of total amount\n",
+        "7,Lee,5.50,\n8,Wong,7.25,\n9,Sum,4.20,\n",
+        "1,Tea,5.50,\n2,Jam,7.25,\n3,Gum,4.20,\n",
+        "7,Tea,5.50,1\n" + "8,Jam,7.25,0\n" * 9 + "9,Gum,4.20,1\n",
+    ],
+    ids=["product", "memo", "surname", "IDs that add up", "flags that add up"],
+)
+def test_a_last_row_with_one_trait_of_a_total_is_not_skipped_as_a_footer(rows):
+    assert "footer_rows would skip" in error_of(f"id,name,amount,note\n{rows}", format=FOOTER)
+
+
+@pytest.mark.parametrize("label", ["", "Report Total"])
+@pytest.mark.parametrize("count", [0, 1, 2])
+def test_a_total_is_skipped_however_few_rows_it_adds_up(label, count):
+    assert len(read("id,amount\n" + "o-1,7\n" * count + f"{label},{7 * count}\n", format=FOOTER)) == count
+
+
 @pytest.mark.parametrize("model", [Order, None])
 @pytest.mark.parametrize(
     "title, footer, labels",
