@@ -29,6 +29,11 @@ _INVALID_ROW_SKIPPED: Final = (
 
 def check_skipped_lines(table: Table, stated: FileFormat, is_valid: _IsValid, warn: Callable[[str], None]) -> None:
     """Raise `InvalidPayload` if a skipped line lacks its label, or, where no label is stated, could be a row."""
+    if stated.footer_label and not table.footer():
+        raise InvalidPayload(
+            "payload: has no footer and no rows, although the format has a footer_label, so it may have been cut "
+            "short. Fix: send the complete file"
+        )
     if isinstance(table, JsonLinesTable):
         _check_objects(table, "title", table.title(), stated.title_label, is_valid)
         _check_objects(table, "footer", table.footer(), stated.footer_label, is_valid)

@@ -135,6 +135,13 @@ def test_once_a_label_is_stated_every_skipped_line_needs_it(last_line):
     assert "line 4, but it doesn't begin with the format's footer_label" in error
 
 
+@pytest.mark.parametrize("content, columns", [("id,amount\n", None), ("", ["id", "amount"])])
+def test_a_file_that_is_cut_short_before_its_first_row_lacks_its_labeled_footer(content, columns):
+    stated = replace(FOOTER, footer_label="EOF", columns=columns)
+    assert "has no footer" in error_of(content, Order, format=stated)
+    assert read(content + "EOF,0\n", Order, format=stated) == []
+
+
 def test_a_label_applies_to_json_lines():
     stated = FileFormat(title_rows=1, title_label="//", footer_rows=1, footer_label='{"id": "end"')
     assert len(read(f' // Orders\n{JSON_ORDERS}{{"id": "end", "amount": 44}}', Order, format=stated)) == 2
