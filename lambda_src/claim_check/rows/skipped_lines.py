@@ -75,7 +75,7 @@ class _CsvLines:
             if others := [record for record in unlabeled if record is not header]:
                 raise _unlabeled_error("title", others[0][0])
         elif table.has_header:
-            if title and not table.ends_with_empty_row(title):
+            if title and not self._is_set_apart(title):
                 self._check_above_header(title, table.header, is_confirmed=self._has_model)
         else:
             if header := self._replaced_header(title):
@@ -101,6 +101,14 @@ class _CsvLines:
                 has_begun = True
             else:
                 self._require_no_row("footer", record)
+
+    def _is_set_apart(self, title: list[Record]) -> bool:
+        """Return whether an empty row ends the title. If a row of data follows, that's only a gap in the table."""
+        table = self._table
+        header = (table.header_line, table.header)
+        return table.ends_with_empty_row(title) and (
+            self._has_model or could_be_header(header, list(table.compared_records()))
+        )
 
     def _unlabeled(self, records: list[Record], labels: Sequence[str]) -> list[Record]:
         separator = self._table.separator

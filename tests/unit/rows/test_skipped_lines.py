@@ -81,6 +81,13 @@ def test_without_a_model_a_file_that_lacks_its_title_does_not_lose_its_header(co
 
 
 @pytest.mark.parametrize(
+    "content, title_rows", [(ORDERS.replace("\n", "\n\n", 1), 2), (ORDERS + "\no-3,8.50\no-4,1.00\n", 4)]
+)
+def test_an_empty_row_does_not_make_the_start_of_the_table_a_title(content, title_rows):
+    assert "would skip line 1," in error_of(content, format=FileFormat(title_rows=title_rows))
+
+
+@pytest.mark.parametrize(
     "last_row, kind", [("jam,", int | None), ("jam,true", bool), ("jam,average", str), ("jam,1.250", int)]
 )
 def test_a_last_row_of_any_kind_is_not_skipped_as_a_footer(last_row, kind):
