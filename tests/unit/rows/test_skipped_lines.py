@@ -177,6 +177,12 @@ def test_a_row_of_text_is_not_taken_for_a_replaced_header(content, options):
     assert "would skip line" in error_of(content, format=FileFormat(columns=["name", "city"], **options))
 
 
+@pytest.mark.parametrize("rest", ["Bo,2026-01-02,\nCy,2026-01-03,2026-03-01\n", ""], ids=["open end", "only row"])
+def test_a_row_of_dates_is_not_taken_for_a_replaced_header(rest):
+    stated = FileFormat(columns=["name", "start", "end"], title_rows=1)
+    assert "would skip line 1," in error_of(f"Ann,2026-01-01,2026-02-01\n{rest}", format=stated)
+
+
 def test_text_above_a_header_that_the_model_confirms_needs_no_label():
     model = make_dataclass("Customer", [("name", str)])
     assert read("Our customers\nname\nAnn\n", model, format=FileFormat(title_rows=1)) == [model("Ann")]
