@@ -111,8 +111,14 @@ class _CsvLines:
         )
 
     def _unlabeled(self, records: list[Record], labels: Sequence[str]) -> list[Record]:
+        """Return the records that have no label. One that was copied from the file may have its quotes and spaces."""
         separator = self._table.separator
-        return [record for record in records if not _has_label(separator.join(record[1]).lstrip(separator), labels)]
+
+        def bare(text: str) -> str:
+            return separator.join(cell.strip(' "') for cell in text.split(separator)).lstrip(separator)
+
+        starts = list(filter(None, map(bare, [labels] if isinstance(labels, str) else labels)))
+        return [record for record in records if not _has_label(bare(separator.join(record[1])), starts)]
 
     def _check_above_header(self, title: list[Record], header: list[str], *, is_confirmed: bool) -> None:
         """Raise `InvalidPayload` if a line may be data, or the real header of a file that lacks its title.

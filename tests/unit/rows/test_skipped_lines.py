@@ -122,6 +122,9 @@ def test_a_total_is_skipped_however_few_rows_it_adds_up(label, count):
     [
         ("", "TRAILER,3\n", {"footer_label": "TRAILER"}),
         ("", '"EOF", 0\r\n\r\n', {"footer_label": "EOF,"}),
+        ("", '"EOF","0"\n', {"footer_label": '"EOF"'}),
+        ("", "Exported, with 2 rows\n", {"footer_label": "Exported, with"}),
+        ("", ",End\n", {"footer_label": ",End"}),
         ("", "TRL0002\n", {"footer_label": "TRL"}),
         ("", "Amount due,44.00\n\n,Page 1\n", {"footer_label": ["Amount due", "Page"]}),
         ("Store,114\n", "", {"title_label": "Store"}),
