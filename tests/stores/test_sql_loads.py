@@ -362,6 +362,31 @@ def test_a_set_of_seen_keys_loses_no_row_to_a_deadlock(database, url, order, dea
     assert (result.error, result.attempts, written(database)) == (None, 1, list(range(20)))
 
 
+@pytest.mark.parametrize("order", [iter, sorted])
+@pytest.mark.parametrize("first_item, deadlocks", [(0, [5]), (11, [9, 11])], ids=["once", "after a harmless one"])
+def test_a_cache_of_parents_loses_no_row_to_a_deadlock(database, url, order, first_item, deadlocks):
+    database.execute(b"DROP TABLE IF EXISTS parent; CREATE TABLE parent (id int)")
+    ahead = set(deadlocks)
+
+    def handle(_, tx):
+        cache = []
+
+        def apply(numbers, tx):
+            for number in order(numbers):
+                if number >= first_item and not cache:
+                    cache.extend(tx.connection.execute("INSERT INTO parent VALUES (7) RETURNING id"))
+                if number in ahead:
+                    ahead.remove(number)
+                    deadlock(tx)
+                insert(tx, number)
+
+        tx.load(range(12), apply, size=10)
+
+    result = run(handle, database=url, interruptions=0, max_attempts=1)
+    assert (result.error, written(database)) == (None, list(range(12)))
+    assert database.execute(b"SELECT DISTINCT id FROM parent") == [(7,)]
+
+
 @pytest.mark.parametrize("rival_writes", [False, True])
 def test_a_load_that_looks_up_its_rows_starts_over_only_if_a_rival_wrote_them(database, url, rival_writes):
     calls = []

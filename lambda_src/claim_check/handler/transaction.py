@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
@@ -222,6 +223,10 @@ class BaseTransaction(ABC):
     @abstractmethod
     def _count_writes(self) -> int:
         """Return the number of rows that a load's ``apply`` has tried to write."""
+
+    @abstractmethod
+    def _count_writes_by_table(self) -> Counter[str]:
+        """Return that number for each table."""
 
     def _count_reads(self) -> int:
         """Return the number of rows that a load's ``apply`` has read."""

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from itertools import count
 from typing import Final, NamedTuple
 
-from claim_check.sql.statements import changes_rows
+from claim_check.sql.statements import changes_rows, target_of
 
 _OF_SCHEMA: Final = "42"
 """The class of errors that no row's values can cause, such as a missing table."""
@@ -43,12 +43,14 @@ class BatchTally:
     Attributes:
         items: The number of items in the batch, or 0 if the transaction isn't a batch's, so that nothing is kept.
         sent_rows: The number of rows that ``apply`` tried to write, whatever became of them.
+        sent_by_target: Those rows for each command and table, including all that a failed pipeline sent.
         read_rows: The number of rows about which it may have learned something, from a result or an error.
     """
 
     def __init__(self) -> None:
         self.items = 0
         self.sent_rows = 0
+        self.sent_by_target = Counter[str]()
         self.read_rows = 0
         self._runs: list[_Run] = []
         self._open: list[_Savepoint] = []
@@ -63,8 +65,9 @@ class BatchTally:
         if self.items:
             self._runs.append(_Run(text, self._open[-1].number if self._open else None, rows))
 
-    def note_sent(self, rows: int) -> None:
+    def note_sent(self, text: str, rows: int) -> None:
         self.sent_rows += rows
+        self.sent_by_target[target_of(text)] += rows
 
     def note_read(self, rows: int) -> None:
         self.read_rows += rows

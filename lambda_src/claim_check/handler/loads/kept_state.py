@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import inspect
 import math
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from enum import Enum, auto
 from functools import partial
 from operator import length_hint
 from typing import Any, Final, NamedTuple, Protocol
@@ -24,6 +24,8 @@ class _Counting(Protocol):
     def _has_done_work(self) -> bool: ...
 
     def _count_writes(self) -> int: ...
+
+    def _count_writes_by_table(self) -> Counter[str]: ...
 
     def _count_reads(self) -> int: ...
 
@@ -96,6 +98,7 @@ class Call:
 
     Attributes:
         writes: The number of rows that the call tried to write.
+        writes_by_table: That number for each table.
         reads: The number of rows that it read.
         is_cut_short: Whether a loop over the batch ended early, so that items may be missing.
         unfinished: The number of items that the call didn't finish, or infinity if it failed at an unknown item.
@@ -108,6 +111,7 @@ class Call:
         self.earlier_stop = earlier_stop
         self.stop: Stop | None = None
         self.writes = 0
+        self.writes_by_table = Counter[str]()
         self.reads = 0
         self.is_cut_short = False
         self.unfinished = math.inf
@@ -126,6 +130,7 @@ class Call:
                 self.unfinished = 0
         finally:
             self.writes = transaction._count_writes()  # noqa: SLF001 - private to hide it from handlers
+            self.writes_by_table = transaction._count_writes_by_table()  # noqa: SLF001 - private to hide it from handlers
             self.reads = transaction._count_reads()  # noqa: SLF001 - private to hide it from handlers
             if transaction._has_done_work:  # noqa: SLF001 - private to hide it from handlers
                 self.reads += len(batch)  # `AlreadyStaged` tells it what other messages have done
@@ -151,6 +156,7 @@ class KeptState:
         self._load = (_code_of(apply), message)
         self._largest_trial = 0
         self._largest_after_conflict = 0
+        self._tables_after_conflict: set[str] = set()
         if self._load in _rejected:
             raise _writes_less()
 
@@ -162,42 +168,41 @@ class KeptState:
         if items <= self._largest_trial or not failed.writes:
             return
         self._largest_trial = items
-        if _trial(failed, call_again, items) is _Repeat.WRITES_LESS:
-            _rejected.append(self._load)
-            raise _writes_less()
+        earlier = failed
+        while True:
+            trial = call_again()
+            if trial.unfinished > earlier.unfinished or trial.unfinished == math.inf:
+                return  # an error, such as a rate limit, may have stopped it sooner
+            finished = items if earlier.unfinished == math.inf else max(1, items - earlier.unfinished)
+            # Each read may show that another message has written an item's rows in the meantime.
+            if trial.writes + trial.reads * math.ceil(earlier.writes / finished) < earlier.writes:
+                _rejected.append(self._load)
+                raise _writes_less()
+            if trial.unfinished == earlier.unfinished:
+                return
+            earlier = trial  # it may have got further by skipping items
 
     def can_repeat_after_conflict(self, failed: Call, call_again: Callable[[], Call], *, items: int) -> bool:
-        """Like `check_repeat`, but return whether ``apply`` is shown to write as much.
+        """Like `check_repeat`, but return whether ``apply`` is shown to write as much to each table.
 
-        Writing less proves nothing here, because the rival may have written the same rows.
+        Writing less proves nothing here, because the rival may have written the same rows. Tables are compared
+        separately, or the items that the failed call didn't reach would make up for a parent row that it has cached.
         """
-        if items <= self._largest_after_conflict or not (failed.writes or failed.unfinished):
+        tables = set(+failed.writes_by_table)
+        is_tried = items <= self._largest_after_conflict and tables <= self._tables_after_conflict
+        if is_tried or not (failed.writes or failed.unfinished):
             return True
-        self._largest_after_conflict = items
-        return _trial(failed, call_again, items) is _Repeat.WRITES_AS_MUCH
-
-
-class _Repeat(Enum):
-    WRITES_AS_MUCH = auto()
-    WRITES_LESS = auto()
-    UNKNOWN = auto()
-
-
-def _trial(failed: Call, call_again: Callable[[], Call], items: int) -> _Repeat:
-    earlier = failed
-    while True:
-        trial = call_again()
-        if trial.unfinished > earlier.unfinished or trial.unfinished == math.inf:
-            return _Repeat.UNKNOWN  # an error, such as a rate limit, may have stopped it sooner
-        finished = items if earlier.unfinished == math.inf else max(1, items - earlier.unfinished)
-        # Each read may show that another message has written an item's rows in the meantime.
-        if trial.writes + trial.reads * math.ceil(earlier.writes / finished) < earlier.writes:
-            return _Repeat.WRITES_LESS
-        if not (trial.writes or trial.reads):
-            return _Repeat.UNKNOWN  # the failed call may have remembered its items before its first write
-        if trial.unfinished == earlier.unfinished:
-            return _Repeat.WRITES_AS_MUCH
-        earlier = trial  # it may have got further by skipping items
+        self._largest_after_conflict = max(items, self._largest_after_conflict)
+        self._tables_after_conflict |= tables
+        earlier = failed
+        while True:
+            trial = call_again()
+            is_idle = not (trial.writes or trial.reads)  # the failed call may have remembered items before any write
+            if trial.unfinished or is_idle or earlier.writes_by_table - trial.writes_by_table:
+                return False
+            if not earlier.unfinished:
+                return True
+            earlier = trial  # it may have got further by skipping items
 
 
 def _writes_less() -> CommitFailed:

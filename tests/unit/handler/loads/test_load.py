@@ -317,6 +317,24 @@ def test_a_set_of_seen_keys_loses_no_row_and_no_attempt_to_a_race(seconds_to_sta
     assert_loaded(world.table.applied, 30)
 
 
+def test_a_cached_parent_survives_a_race_although_apply_reads_every_item():
+    def handle(_, tx):
+        def apply(numbers, tx):
+            if not cache:
+                cache.append("parent")
+                tx.put(TOTALS, {"id": "parent"})
+            save([number for number in numbers if tx.get(ROWS, {"id": number}) is None], tx)
+            if races:
+                raise races.pop()
+
+        cache = []
+        tx.load(range(10), apply, size=10)
+
+    races = [LostRace(ItemChanged("a rival"))]
+    result = run(handle, interruptions=0, max_attempts=1)
+    assert (result.rows("totals"), len(result.rows("rows"))) == ([{"id": "parent"}], 10)
+
+
 def test_a_false_condition_fails_a_load_that_starts_over():
     def handle(_, tx):
         def apply(numbers, tx):
