@@ -246,12 +246,13 @@ class Loads:
     def _apply_next(self, source: ItemSource, apply: Callable[..., object], size: BatchSize, state: KeptState) -> bool:
         """Commit the next batch, splitting or retrying it as needed. Return False if there are no more items."""
         progress = self._progress
-        repeats = progress.calls.of_next_batch()
+        repeats = None
         self._stop = None
         while True:
             batch = self._take(source, size.current, bounded=size.is_automatic)
             if not batch:
                 return False
+            repeats = repeats or progress.calls.of_next_batch()  # a finished load must leave it to the interrupted one
             self._take_turn(repeats)
             began = self._runtime.monotonic() - batch.seconds
             if progress.is_time_to_pause(self._slowest_seconds):

@@ -335,7 +335,8 @@ def test_a_cached_parent_survives_a_race_although_apply_reads_every_item():
     assert (result.rows("totals"), len(result.rows("rows"))) == ([{"id": "parent"}], 10)
 
 
-def test_a_false_condition_fails_a_load_that_starts_over():
+@pytest.mark.parametrize("first_load", [[], [{}]], ids=["after an empty load", "after another load"])
+def test_a_false_condition_fails_a_load_that_starts_over(first_load):
     def handle(_, tx):
         def apply(numbers, tx):
             for number in set(numbers) - seen:
@@ -345,14 +346,15 @@ def test_a_false_condition_fails_a_load_that_starts_over():
         calls.append("handler")
         assert len(calls) <= 2
         seen = set()
+        tx.load(first_load, lambda *_: None)
+        world.table.refuse_write = 0
         tx.load([1], apply)
 
     calls = []
     world = Fakes()
-    world.table.refuse_write = 0
     sent = world.send()
     world.deliver(world.consumer(handle))
-    assert world.row(sent).last_message == "item 1: the condition of write 1 (Put on rows) does not hold"
+    assert world.row(sent).last_message == "load 2, item 1: the condition of write 1 (Put on rows) does not hold"
 
 
 def test_a_counter_that_is_only_logged_does_not_stop_a_load():
