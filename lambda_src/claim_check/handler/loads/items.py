@@ -64,6 +64,7 @@ class BatchSize:
     def end_before(self, index: int) -> None:
         """Let the repeat of a batch end before the item at ``index``, or have only that item if it's the first."""
         self.current = max(1, index)
+        self._growth = _FAST_GROWTH  # slow growth would only win back that item
 
 
 _Row: TypeAlias = tuple[Any, str, int, str]

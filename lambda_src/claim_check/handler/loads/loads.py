@@ -15,6 +15,7 @@ Two more checks apply when a load resumes:
 from __future__ import annotations
 
 import hashlib
+import math
 import threading
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -87,6 +88,12 @@ _NO_PROGRESS: Final = (
 _AT_THE_SAME_TIME: Final = "tx.load() was called while another load was running. Fix: run them one after the other"
 _STILL_RUNNING: Final = "the handler returned while tx.load() was running. Fix: wait for threads and tasks"
 
+_IDLE_ITEMS: Final = 10
+"""How many items a load must commit, and write nothing, before a loop that stops at its last item may be normal.
+
+In a load that writes, ``apply`` may instead have caught an error after that loop.
+"""
+
 _SLOW_SPLITS: Final = 50
 _KEEPS_SPLITTING: Final = (
     "the load is slow, because apply(batch, tx) keeps catching errors or leaving its loop early, which splits its "
@@ -147,6 +154,8 @@ class Loads:
         """The number of items in the loads before the current one."""
         self._slowest_seconds = 0.0
         self._split_pairs = 0
+        self._idle_items = 0.0
+        """How many items the current load has committed in this call, or minus infinity once it has written."""
         self._stop: Stop | None = None
         """Where a call stopped that made the current batch end earlier."""
         self._running = threading.Lock()
@@ -198,6 +207,7 @@ class Loads:
             self._formats = _short_hash(self._formats + source.format)
         self._loads += 1
         self._items_before = self._items
+        self._idle_items = 0
         self._digest.update(_NEXT_LOAD)
         self._skip_committed(source, size, are_lines=are_lines_of_payload(items))
         apply = synchronous(apply)
@@ -311,7 +321,7 @@ class Loads:
                 raise
             progress.verify()
             put_back()
-            if isinstance(error, _MayLackItems) and call.stop is not None:
+            if isinstance(error, _MayLackItems) and call.stop is not None and self._idle_items >= _IDLE_ITEMS:
                 self._stop = call.stop
                 size.end_before(call.stop.item_index)
             else:
@@ -373,6 +383,7 @@ class Loads:
             if refused is not None:
                 raise error_of_refusal(transaction, refused)
         self._count(batch)
+        self._idle_items += -math.inf if call.writes else len(batch)
         size.grow(len(batch), seconds=seconds, capacity=transaction._capacity(len(batch)))  # noqa: SLF001 - private to hide it from handlers
 
     def _check_only_read(self, text: str) -> None:

@@ -213,8 +213,9 @@ def test_a_loop_that_zips_its_batch_and_writes_nothing_sees_each_item_about_twic
 
     batches = []
     assert run(lambda _, tx: tx.load(range(2000), apply, size=500), interruptions=0).error is None
-    assert [len(batch) for batch in batches] == [500, 499] * 4 + [4, 3, 1]
-    assert [number for batch in [*batches[1::2], batches[-1]] for number in batch] == list(range(2000))
+    assert len(batches) < 50
+    assert {number for batch in batches for number in batch} == set(range(2000))
+    assert sum(map(len, batches)) < 3 * 2000
 
 
 def parses(cells, _tx):
@@ -248,6 +249,18 @@ def test_a_batch_that_writes_nothing_because_its_last_item_is_bad_loses_no_good_
         cells = [*"0" * zeros, *"123"[:place], *bad, *"123"[place:]]
         result = run(lambda _, tx, cells=cells: tx.load(cells, apply, size=5), interruptions=0)
         assert [row["id"] for row in result.rows("rows")] == [1, 2, 3], cells
+
+
+@pytest.mark.parametrize("size", [None, 30])
+@pytest.mark.parametrize("bad", [[0, 5], [1], [17, 29]], ids=str)
+def test_an_error_that_is_caught_after_a_zip_has_ended_loses_no_good_row(size, bad):
+    def apply(cells, tx):
+        with suppress(ValueError):
+            by_place = dict(zip(range(len(cells)), cells, strict=False))
+            save([int(cell) for cell in by_place.values()], tx)
+
+    cells = ["x" if number in bad else str(number) for number in range(30)]
+    assert len(run(lambda _, tx: tx.load(cells, apply, size), interruptions=0).rows("rows")) == 30 - len(bad)
 
 
 def test_a_batch_is_pickled_as_a_list():
