@@ -173,6 +173,20 @@ class SortedTags(pydantic.BaseModel):
         return sorted(tags)
 
 
+@dataclasses.dataclass
+class SortedRow:
+    tags: Annotated[set[str], pydantic.PlainSerializer(sorted)]
+    notes: Any = None
+
+
+class Noted(pydantic.BaseModel):
+    notes: Any = None
+
+
+class NotedAndTagged(Noted):
+    tags: set[str] = TAGS
+
+
 class TagLine(Tagged):
     @pydantic.model_serializer
     def as_line(self):
@@ -187,6 +201,8 @@ class TagLine(Tagged):
         (list[Annotated[set[str], pydantic.PlainSerializer(sorted)]], [TAGS], [sorted(TAGS)]),
         (SortedTags, SortedTags(), {"tags": sorted(TAGS), "notes": None}),
         (Any, SortedTags(), {"tags": sorted(TAGS), "notes": None}),
+        (SortedRow, SortedRow(TAGS), {"tags": sorted(TAGS), "notes": None}),
+        (Noted, NotedAndTagged(), {"notes": None}),
         (Any, TagLine(), "4711 green red"),
         (Annotated[set[str], pydantic.Field(exclude=True)], TAGS, None),
     ],
