@@ -88,7 +88,7 @@ def _content_mark(payload: object) -> object:
     """Like `file_version`, but it also tells apart writes of the same length within one tick of the clock."""
     file = _innermost(payload)
     if type(file) is io.BytesIO:
-        return None if file.closed else file.getvalue()  # the same object until the buffer changes
+        return None if file.closed else (len(content := file.getvalue()), zlib.crc32(content))
     version = file_version(file)
     if version is None:
         return None

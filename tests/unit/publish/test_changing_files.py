@@ -292,6 +292,18 @@ def test_a_load_does_not_stage_an_overwritten_event_after_splitting_its_batch(pa
     assert [(one.tenant_id, outbox.read(one).decode()) for one in result.staged] == [(name, name) for name in tenants]
 
 
+def test_an_event_does_not_keep_the_content_of_a_closed_buffer():
+    tracemalloc.start()
+    try:
+        with io.BytesIO(bytes(8 * MIB)) as buffer:
+            event = event_of(buffer)
+        held, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert event.payload is buffer
+    assert held < MIB
+
+
 def test_an_inline_payload_is_the_content_that_was_hashed(producer, path):
     path.write_bytes(b"[1]")
     published = producer.publish(event_of(path), on_progress=lambda *_: path.write_bytes(b"[2]"))
