@@ -67,7 +67,7 @@ class CallLoop:
         self._losses_to_rivals = 0
         self._failed_condition: object = None
         self._interrupted_batch: CallLoop | None = None
-        self._has_restarted_load = False
+        self.has_restarted_load = False
 
     def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
         """Run ``call``, which opens the payload, calls the handler, and commits, until a repeat wouldn't help."""
@@ -94,7 +94,7 @@ class CallLoop:
 
     @property
     def _has_lost_much_time(self) -> bool:
-        return self.turn.has_lost_much_time or self._has_restarted_load
+        return self.turn.has_lost_much_time or self.has_restarted_load
 
     def of_next_batch(self) -> CallLoop:
         """Return the loop for a load's next batch. After `start_over`, the batch keeps its count of lost races."""
@@ -105,7 +105,7 @@ class CallLoop:
     def start_over(self, batch: CallLoop) -> NoReturn:
         """End the handler's call after a conflict in a load's ``batch``, so that the next call has fresh variables."""
         self._interrupted_batch = batch
-        self._has_restarted_load = True
+        self.has_restarted_load = True
         raise StartOver
 
     def _call_until_done(self, call: Callable[[], _Result], permit: Permit) -> _Result:

@@ -197,6 +197,8 @@ class Loads:
         if not callable(apply):
             raise InvalidSetting(f"apply: of type {type(apply).__name__}. Fix: pass a function: tx.load(items, save)")
         batch_size = BatchSize(size, begins_small=progress.has_failed_before)
+        if progress.calls.has_restarted_load:  # fast growth would run into the same conflict again
+            batch_size.shrink(1)
         self._check_only_read(_BEFORE_LOAD)
         self._turn.leave()  # each batch takes its own turn
         progress.verify()

@@ -330,6 +330,18 @@ def test_a_set_of_seen_keys_loses_no_row_and_no_attempt_to_a_race(seconds_to_sta
     assert_loaded(world.table.applied, 30)
 
 
+def test_batches_grow_slowly_after_a_load_starts_over():
+    def apply(numbers, tx):
+        sizes.append(len(numbers))
+        if len(sizes) <= 2:  # the batch and its trial
+            raise LostRace(ItemChanged("a rival"))
+        save(numbers, tx)
+
+    sizes = []
+    assert_loaded(run(loader(15, apply), interruptions=0).writes, 15)
+    assert sizes[2:] == [1, 2, 3, 4, 5]
+
+
 def test_a_cached_parent_survives_a_race_although_apply_reads_every_item():
     def handle(_, tx):
         def apply(numbers, tx):
