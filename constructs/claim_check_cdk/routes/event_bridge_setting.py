@@ -124,7 +124,8 @@ class _EventBridgeSetting(Construct):
 
 
 def _id_of_setting(bucket: s3.CfnBucket) -> str:
-    return f"ToEventBridge{bucket.node.addr[-8:]}"
+    path = bucket.node.path.removeprefix(bucket.stack.node.path).removesuffix("/Resource")
+    return f"ToEventBridge{path.replace('/', '--')}"
 
 
 def _setting_of(bucket: s3.CfnBucket) -> object | None:
