@@ -62,11 +62,14 @@ def _interrupt_only_once():
             signal.signal(number, interrupt)
 
 
-def _run(account, assembly):
+def _run(account, folder):
     from tests.aws import app, plan  # the CDK takes seconds to load, so load it after the account is confirmed
 
     name = new_run_name()
-    say(plan.describe(account, name, app.synthesize(account, name, assembly)))
+    assembly = folder / "first"
+    upgrade = folder / "upgrade"
+    app.synthesize(account, name, assembly, is_upgraded=False)
+    say(plan.describe(account, name, app.synthesize(account, name, upgrade, is_upgraded=True)))
     say(f"If this run is killed, clean up with: {_removal_command(account, name)}\n")
     runner = Runner(PHASES)
     deployment = Result("the stack deploys")
@@ -79,7 +82,7 @@ def _run(account, assembly):
             deployment = Result(deployment.name, FAILED, time.monotonic() - began, str(error))
         else:
             deployment = Result(deployment.name, PASSED, time.monotonic() - began)
-            _test(runner, DeployedApp.connect(account, name, outputs))
+            _test(runner, DeployedApp.connect(account, name, outputs, upgrade))
     except KeyboardInterrupt:
         was_interrupted = True
     finally:

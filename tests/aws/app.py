@@ -21,15 +21,18 @@ from claim_check_cdk import (
     UploadApi,
 )
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
-from tests.aws.names import DESCRIPTION, DROPPED_PREFIX, OBSERVED_PREFIX, OBSERVED_SOURCE, asset_prefix
+from tests.aws.names import DESCRIPTION, DROPPED_PREFIX, OBSERVED_PREFIX, OBSERVED_SOURCE, UPGRADED_PREFIX, asset_prefix
 from tests.support.templates import app_context
 
 CODE = Path(__file__).parent / "functions" / "aws_test"
 FIFO = FifoOptions(on_poison="dead-letter")
 
 
-def synthesize(account, name, folder):
-    """Write the cloud assembly to a folder, and return the template's resources."""
+def synthesize(account, name, folder, *, is_upgraded):
+    """Write the cloud assembly to a folder, and return the template's resources.
+
+    Unless ``is_upgraded``, one bucket turns on EventBridge as ``load_from`` did in 0.22.
+    """
     app = cdk.App(context=app_context() | (LOCAL_CONTEXT if account.is_emulator else {}), outdir=str(folder))
     stack = AwsTestStack(
         app,
@@ -39,6 +42,9 @@ def synthesize(account, name, folder):
         # Assets are named by their content. Without a prefix, removing them could break another deployment.
         synthesizer=cdk.DefaultStackSynthesizer(bucket_prefix=asset_prefix(name)),
     )
+    if not is_upgraded:
+        bucket = stack.upgraded.node.default_child
+        bucket.add_property_override("NotificationConfiguration.EventBridgeConfiguration", {"EventBridgeEnabled": True})
     cdk.RemovalPolicies.of(stack).destroy()
     cdk.Annotations.of(stack).acknowledge_warning("claim-check:silent-alarms")  # the checks read the alarms
     app.synth()
@@ -57,15 +63,9 @@ class AwsTestStack(cdk.Stack):
             "timeout": cdk.Duration.seconds(30),
         }
         self._bus = events.EventBus(self, "Bus", event_bus_name=name)
-        self._drops = s3.Bucket(
-            self,
-            "Drops",
-            versioned=True,
-            enforce_ssl=True,
-            auto_delete_objects=True,
-            removal_policy=cdk.RemovalPolicy.DESTROY,
-        )
-        self._output(Results=self._results.table_name, Bus=self._bus.event_bus_name, Drops=self._drops.bucket_name)
+        self._drops = self._bucket("Drops")
+        self.upgraded = self._bucket("Upgraded")
+        self._output(Results=self._results.table_name, Bus=self._bus.event_bus_name)
         self._add_observer()
         self._add_standard_pipeline()
         self._pipeline("Fifo", fifo=FIFO, batch_size=10)
@@ -82,6 +82,7 @@ class AwsTestStack(cdk.Stack):
         pipeline.subscribe(topic)
         pipeline.subscribe(self._bus)
         pipeline.load_from(self._drops, prefix=DROPPED_PREFIX, tenant_id="partner", once_per="name")
+        pipeline.load_from(self.upgraded, prefix=UPGRADED_PREFIX, tenant_id="partner", once_per="name")
         for name, destination in {"QueueProducer": None, "TopicProducer": topic, "BusProducer": self._bus}.items():
             producer = ProducerFunction(self, name, pipeline=pipeline, topic=destination, handler_package=CODE)
             self._output(**{name: producer.function.function_name})
@@ -92,6 +93,18 @@ class AwsTestStack(cdk.Stack):
             ChecksumAlarm=pipeline.alarms.alarms["ChecksumMismatch"].alarm_name,
             UploadApi=UploadApi(self, "Uploads", pipeline=pipeline, handler_package=CODE).url,
         )
+
+    def _bucket(self, name):
+        bucket = s3.Bucket(
+            self,
+            name,
+            versioned=True,
+            enforce_ssl=True,
+            auto_delete_objects=True,
+            removal_policy=cdk.RemovalPolicy.DESTROY,
+        )
+        self._output(**{name: bucket.bucket_name})
+        return bucket
 
     def _pipeline(self, name, **options):
         pipeline = ClaimCheckPipeline(

@@ -10,6 +10,7 @@ import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cache
+from pathlib import Path
 
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
@@ -56,6 +57,7 @@ class DeployedApp:
 
     Attributes:
         patience: The deadline of each wait, in seconds.
+        upgrade: The cloud assembly that the stack is updated with.
         logs_since: Where to start searching logs, in epoch seconds. Without a start, AWS can return many empty pages.
     """
 
@@ -64,14 +66,15 @@ class DeployedApp:
     outputs: Mapping[str, str]
     patience: float
     lambda_: object
+    upgrade: Path | None = None
     logs_since: float = field(default_factory=lambda: time.time() - _CLOCK_SKEW_SECONDS)
     stopping: threading.Event = field(default_factory=threading.Event)
     observed: list = field(default_factory=list)
 
     @classmethod
-    def connect(cls, account, name, outputs):
+    def connect(cls, account, name, outputs, upgrade):
         patience = _EMULATOR_SECONDS if account.is_emulator else _AWS_SECONDS
-        return cls(account, name, outputs, patience, shared().session.client("lambda", config=_PATIENT))
+        return cls(account, name, outputs, patience, shared().session.client("lambda", config=_PATIENT), upgrade)
 
     def wait(self, what, probe, *, only_on_aws=False):
         """Poll until ``probe`` returns something, and return that. With ``only_on_aws``, the emulator gets one try.

@@ -14,14 +14,15 @@ _CDK = Path(__file__).parents[2] / "node_modules" / ".bin" / "cdk"
 
 
 class DeploymentFailed(Exception):
-    """The stack wasn't created."""
+    """The stack wasn't created or updated."""
 
 
 def deploy(name, assembly):
-    """Create the stack, and return its outputs."""
+    """Create or update the stack, and return its outputs."""
+    expected = "UPDATE_COMPLETE" if find_stack(name) else "CREATE_COMPLETE"
     last_line = _run_cdk(assembly, "deploy", name, "--require-approval", "never")
     stack = find_stack(name)
-    if stack is None or stack["StackStatus"] != "CREATE_COMPLETE":
+    if stack is None or stack["StackStatus"] != expected:
         raise DeploymentFailed((stack and _first_failure(stack)) or last_line)
     return {output["OutputKey"].removeprefix("Test"): output["OutputValue"] for output in stack["Outputs"]}
 
@@ -76,6 +77,6 @@ def _first_failure(stack):
         persistent_client("cloudformation"), "describe_stack_events", "StackEvents", StackName=stack["StackId"]
     )
     for event in reversed(events):
-        if event["ResourceStatus"] == "CREATE_FAILED":
+        if event["ResourceStatus"] in {"CREATE_FAILED", "UPDATE_FAILED"}:
             return f"{event['LogicalResourceId']}: {event.get('ResourceStatusReason')}"
     return None

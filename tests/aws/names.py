@@ -5,6 +5,7 @@ import secrets
 
 DESCRIPTION = "A temporary stack from make test-aws in claim-check-sqs"
 DROPPED_PREFIX = "dropped/"
+UPGRADED_PREFIX = "upgraded/"
 OBSERVED_PREFIX = "observed/"
 OBSERVED_SOURCE = "claim-check-test.observed"
 

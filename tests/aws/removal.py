@@ -94,7 +94,7 @@ def _if_deletion_ended(stack):
 def _empty_buckets(stack_id):
     """Empty the stack's buckets. The stack has a function for that, but a failed deletion may have removed it."""
     for resource in stack_resources(stack_id, "AWS::S3::Bucket"):
-        if resource["ResourceStatus"] in {"CREATE_COMPLETE", "DELETE_FAILED"}:
+        if resource["ResourceStatus"] in {"CREATE_COMPLETE", "UPDATE_COMPLETE", "DELETE_FAILED"}:
             try:
                 _empty(resource["PhysicalResourceId"], "")
             except (BotoCoreError, ClientError, NotRemoved) as error:
@@ -121,8 +121,8 @@ def _empty(bucket, prefix):
 
 def _log_prefixes(account, name):
     """Return the prefixes of the log groups that a run causes, but that aren't deleted with its stack."""
-    # Only the CDK's function for emptying buckets has permission to create a log group.
-    prefixes = [f"/aws/lambda/{name}-CustomS3AutoDeleteObjects"]
+    # Only the CDK's own functions for buckets have permission to create a log group.
+    prefixes = [f"/aws/lambda/{name}-{kind}" for kind in ("CustomS3AutoDeleteObjects", "BucketNotificationsHandler")]
     if account.is_emulator:  # it recreates the stack's own log groups too, whatever a role allows
         prefixes.append(f"/aws/cloudformation/{name}/")
     return prefixes

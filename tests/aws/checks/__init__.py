@@ -14,6 +14,7 @@ from tests.aws.checks import (
     routes,
     s3_assumptions,
     sqs_assumptions,
+    upgrade,
     verification,
 )
 
@@ -40,4 +41,5 @@ PHASES = [
         lambda_assumptions,
     ),
     _checks_in(verification),  # alone, because it hides other messages while it searches a dead-letter queue
+    _checks_in(upgrade),  # last, because it updates the stack
 ]
