@@ -9,23 +9,35 @@ from __future__ import annotations
 
 import io
 import os
+import sys
 import zlib
 from collections.abc import Hashable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from stat import S_ISREG
-from typing import Final
+from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
-from claim_check.spec.limits import KIB
+from claim_check.spec.limits import KIB, MIB
 
 _SAMPLE_BYTES: Final = 64 * KIB
+_BUFFER_END_BYTES: Final = 2 * MIB
+"""How much of each end of a buffer is compared. That's more than for a file, because a buffer has no timestamp."""
+
+
+class _Mark(NamedTuple):
+    """Tells contents apart. Unlike a timestamp, the checksums also change within one tick of the clock."""
+
+    size: int
+    checksums: tuple[int, ...]
+    version: tuple[int, ...] | None = None
+    """The `file_version` of a file whose checksums don't cover all of it."""
 
 
 @dataclass
 class _SharedFile:
-    newest_content: object = None
+    newest: _Mark | None = None
 
 
 _SHARED_FILES: Final[WeakValueDictionary[Hashable, _SharedFile]] = WeakValueDictionary()
@@ -34,23 +46,36 @@ _SHARED_FILES: Final[WeakValueDictionary[Hashable, _SharedFile]] = WeakValueDict
 class SeenFile:
     """What a payload's file or buffer held at the moment when this was created for an event."""
 
-    __slots__ = ("_content", "_shared", "payload")
+    __slots__ = ("_is_yielded", "_mark", "_shared", "payload")
 
-    def __init__(self, payload: object) -> None:
+    def __init__(self, payload: object, *, is_yielded: bool = False) -> None:
+        """``is_yielded`` says that a generator has handed the event over, after which its file may only grow."""
         self.payload = payload
-        self._content = _content_mark(payload)
+        self._is_yielded = is_yielded
+        self._mark = _mark_of(payload)
         self._shared = _SharedFile()
-        if self._content is not None:
+        if self._mark is not None:
             self._shared = _SHARED_FILES.setdefault(_identity_of(payload), self._shared)
-            self._shared.newest_content = self._content
+            self._shared.newest = self._mark
 
     def has_changed(self) -> bool:
         """Return whether the file is known to have been modified since."""
-        return self._content is not None and _content_mark(self.payload) not in (self._content, None)
+        return self._mark is not None and _mark_of(self.payload) not in (self._mark, None)
 
     def was_reused(self) -> bool:
-        """Return whether the file has changed, and a later event has seen other content in it."""
-        return self._shared.newest_content != self._content and self.has_changed()
+        """Return whether the file now has content that isn't this event's."""
+        if self._shared.newest != self._mark:
+            return self.has_changed()
+        return self._is_yielded and self.has_changed() and not self._has_grown()
+
+    def _has_grown(self) -> bool:
+        """A generator that yields inside ``with open(path, "wb")`` flushes the end of the file afterward."""
+        then = self._mark
+        now = _mark_of(self.payload)
+        if then is None or now is None or now.size <= then.size:
+            return False
+        start = _mark_of(self.payload, up_to=then.size)
+        return start is not None and start.checksums == then.checksums
 
 
 def file_version(payload: object) -> tuple[int, ...] | None:
@@ -84,25 +109,29 @@ def _identity_of(payload: object) -> Hashable:
     return Path(name).absolute() if isinstance(name, str | Path) else id(payload)
 
 
-def _content_mark(payload: object) -> object:
-    """Like `file_version`, but it also tells apart writes of the same length within one tick of the clock."""
+def _mark_of(payload: object, *, up_to: int = sys.maxsize) -> _Mark | None:
+    """Describe the first ``up_to`` bytes of a payload, or return None if it isn't a regular file or ``BytesIO``."""
     file = _innermost(payload)
     if type(file) is io.BytesIO:
-        return None if file.closed else (len(content := file.getvalue()), zlib.crc32(content))
+        if file.closed:
+            return None
+        content = memoryview(file.getvalue())[:up_to]
+        ends = (content[start:end] for start, end in _ends(len(content), _BUFFER_END_BYTES))
+        return _Mark(len(content), tuple(map(zlib.crc32, ends)))
     version = file_version(file)
     if version is None:
         return None
-    with suppress(OSError):  # the upload reports a file that can't be read
-        if isinstance(file, Path):
-            with file.open("rb", buffering=0) as opened:
-                return version, _checksum_of_ends(opened, size=version[1])
-        if isinstance(file, io.FileIO):
-            return version, _checksum_of_ends(file, size=version[1])
-    return version
+    size = min(version[1], up_to)
+    checksums: tuple[int, ...] = ()
+    with suppress(OSError), ExitStack() as cleanup:  # the upload reports a file that can't be read
+        opened = cleanup.enter_context(file.open("rb", buffering=0)) if isinstance(file, Path) else file
+        if isinstance(opened, io.FileIO) and hasattr(os, "pread"):  # Windows can't read without moving the position
+            pieces = (os.pread(opened.fileno(), end - start, start) for start, end in _ends(size, _SAMPLE_BYTES))
+            checksums = tuple(map(zlib.crc32, pieces))
+    is_read_whole = len(checksums) == 1
+    return _Mark(size, checksums, None if is_read_whole else version)
 
 
-def _checksum_of_ends(file: io.FileIO, *, size: int) -> int:
-    if not hasattr(os, "pread"):  # on Windows, reading would move the position
-        return 0
-    starts = {0, max(0, size - _SAMPLE_BYTES)}
-    return zlib.crc32(b"".join(os.pread(file.fileno(), min(size, _SAMPLE_BYTES), start) for start in sorted(starts)))
+def _ends(size: int, length: int) -> list[tuple[int, int]]:
+    """Return the ranges of the first and the last ``length`` bytes, or a single range if that's everything."""
+    return [(0, size)] if size <= 2 * length else [(0, length), (size - length, size)]

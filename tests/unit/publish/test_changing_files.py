@@ -256,6 +256,26 @@ def test_stage_many_takes_a_files_content_from_the_yield_even_if_its_event_is_ol
         outbox.stage_many(events(), tx)
 
 
+def test_stage_many_rejects_a_file_that_was_overwritten_for_a_tenant_without_an_event(reused):
+    outbox = InMemoryOutbox()
+
+    def events():
+        yield Event("Filed", tenant_id="acme", payload=reused(b"acme"))
+        reused(b"beta, who is skipped")
+
+    with pytest.raises(InvalidEvent, match="overwritten for another event"), outbox.transaction() as tx:
+        outbox.stage_many(events(), tx)
+
+
+def test_a_small_file_that_was_rewritten_with_the_same_bytes_still_belongs_to_each_event(producer, path):
+    events = []
+    for seconds in (1, 2):
+        path.write_bytes(b"[1]")
+        os.utime(path, (0, seconds))
+        events.append(event_of(path))
+    assert [producer.publish(event).payload.body for event in events] == ["[1]", "[1]"]
+
+
 def test_stage_many_accepts_a_shared_file_and_one_that_is_flushed_after_the_yield(path, tmp_path):
     def events():
         path.write_bytes(b"shared")
