@@ -14,6 +14,7 @@ from claim_check.spec.tables import TTL
 from claim_check.sql import connecting as postgres
 from claim_check_ops.shell.text import iso
 from tests.support.runbook import section, steps
+from tests.support.simulation.descriptions import Descriptions
 from tests.support.simulation.shop import TENANT, csv_file
 from tests.support.simulation.warehouse import CONSUMERS, Warehouse
 
@@ -398,3 +399,21 @@ def test_nothing_is_sent_unless_the_outboxes_can_be_read(account, warehouse, mon
     operator.rerun("shipping", "--go")
     operator.take_steps(8, 9)
     assert warehouse.tables()["shipped a"] == ["1?"]
+
+
+@on_dynamodb
+def test_an_unreadable_relay_does_not_let_a_named_event_overtake_in_a_readable_outbox(account, warehouse, monkeypatch):
+    operator = Operator(warehouse)
+    warehouse.publish("a", "1!?")
+    warehouse.publish("a", "2")
+    repair_upstream(operator)
+    functions = [function.configuration() for function in account.functions.values()]
+    encrypted = {"Environment": {"Error": {"ErrorCode": "KMSAccessDeniedException"}}}
+    functions.append(encrypted | {"FunctionName": "of-another-team", "Handler": "claim_check.handlers.outbox.relay"})
+    monkeypatch.setattr(Descriptions, "list_functions", lambda *_: {"Functions": functions})
+
+    named = operator.rerun("shipping", "--id", "2", "--go")
+    assert ("must wait for the relay" in named.stderr, "kms:Decrypt" in named.stderr) == (True, True)
+    assert "nothing was sent" in operator.rerun("shipping", "--go").stderr
+    operator.take_steps(8, 8)
+    assert warehouse.tables()["shipped a"] == ["1!?", "2"]

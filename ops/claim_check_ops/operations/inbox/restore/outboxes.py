@@ -81,14 +81,17 @@ class Route(NamedTuple):
 def routes_to(consumer: ConsumerSettings) -> set[Route]:
     inventory = current_inventory()
     inventory.reject_outdated(lambda function: function.mentions(consumer.bucket))
-    if relays := unreadable(inventory.functions, ("claim_check.handlers.outbox",)):
-        raise DeploymentNotFound(why_unreadable(*relays))
     return {
         Route(relay.table, name)
         for relay in settings_of(RelaySettings, inventory.functions_and_workers())
         for name, destination in relay.destinations.items()
         if _reaches(destination.producer, consumer)
     }
+
+
+def _reject_unreadable_relays() -> None:
+    if relays := unreadable(current_inventory().functions, ("claim_check.handlers.outbox",)):
+        raise DeploymentNotFound(why_unreadable(*relays))
 
 
 def _reaches(producer: ProducerSettings, consumer: ConsumerSettings) -> bool:
@@ -136,14 +139,16 @@ def compare_with_outboxes(
     fifo = is_fifo(events.settings.queue_url)
     sought = [*missing.rows, *_unprocessed(missing)]
     unstaged = UnstagedEvents({}, set(), set())
+    unsent: dict[str, OutboxRow] = {}
     try:
         routes = routes_to(events.settings)
         unstaged = _find_unstaged(sought, missing.undone, routes, fifo=fifo, is_named=is_named, on_progress=on_progress)
         unsent = _still_to_send(routes, events)
+        _reject_unreadable_relays()  # last, so that named events are still compared with the other outboxes
     except (DeploymentNotFound, ReadRefused, Unavailable) as error:
         if not is_named:  # A named event is sent even if an outbox has staged its content again.
             raise type(error)(f"{_UNCHECKED} {error}") from None
-        return _decide(missing, unstaged, unsent={}, fifo=fifo)._replace(read_error=error)
+        return _decide(missing, unstaged, unsent, fifo=fifo)._replace(read_error=error)
     return _decide(missing, unstaged, unsent, fifo=fifo)
 
 
