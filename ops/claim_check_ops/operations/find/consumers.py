@@ -185,7 +185,8 @@ class ConsumerSearch:
     def _warn_of_dead_letters(self, sample: Sample) -> None:
         selection = self.reading.selection
         if selection.tenants and (count := sum(message.known_tenant is None for message in sample.messages)):
-            self._warn("no tenant", count, f"{_dead(count, 'names', 'name')} no tenant.", see="dlq list --messages")
+            text = f"{_dead(count, 'names', 'name')} no tenant."
+            self._warn("no tenant", count, text, see="dlq list --messages", tenant=None)
         any_id = replace(selection, ids=())
         count = sum(one.event_id is None and any_id.matches(one, now=self.reading.now) for one in sample.messages)
         if selection.ids and count:
@@ -213,8 +214,8 @@ class ConsumerSearch:
         exception = "Files that are loaded once per name or content keep their rows." if has_lasting_rows else ""
         self.reading.note_expiry(self.name, self.settings.inbox_ttl_seconds, exception=exception)
 
-    def _warn(self, kind: GapKind, count: int, text: str, *, see: str | None = None) -> None:
-        command = self.describe.command(see) if see else None
+    def _warn(self, kind: GapKind, count: int, text: str, *, see: str | None = None, **options: None) -> None:
+        command = suggest(see, selector=self.describe.selector, **options) if see else None
         self.reading.gaps.append(Gap(kind=kind, place=self.name, text=text, count=count, command=command))
 
 
