@@ -54,7 +54,7 @@ def of_type(resources: generate_costs.Resources, kind: str) -> list[dict]:
 def test_every_stack_can_be_deployed_to_a_new_account(stacks) -> None:
     assert "Documents" in stacks
     for name, resources in stacks.items():
-        memory = [function["Properties"]["MemorySize"] for function in of_type(resources, "AWS::Lambda::Function")]
+        memory = [one["Properties"].get("MemorySize", 128) for one in of_type(resources, "AWS::Lambda::Function")]
         assert max(memory) <= (EVIDENCE_MEMORY_MB if name == "Evidence" else MEMORY_MB), name
         assert len(resources) < STACK_RESOURCES, name  # the CDK's command line adds one
         text = json.dumps(resources, indent=1)
