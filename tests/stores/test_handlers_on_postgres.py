@@ -203,6 +203,35 @@ def test_a_savepoint_may_undo_the_writes_of_what_its_block_started(outcome, save
     assert outcome(handle) == (False, [1, 3])
 
 
+@pytest.mark.parametrize("savepoint", ["block", "transaction"])
+@pytest.mark.parametrize("late", [nullcontext, SAVEPOINTS["transaction"]], ids=["plainly", "in a savepoint"])
+@pytest.mark.parametrize("has_group, expected", [(False, (True, [])), (True, (False, [3]))])
+def test_a_task_may_not_write_after_the_block_that_started_it_was_undone(outcome, savepoint, late, has_group, expected):
+    async def handle(_, tx):
+        undone = asyncio.Event()
+
+        async def fail():
+            insert(tx, 1)
+            raise KeyError
+
+        async def write_later():
+            await undone.wait()
+            with late(tx):
+                insert(tx, 2)
+
+        with suppress(KeyError, ExceptionGroup), SAVEPOINTS[savepoint](tx):
+            if has_group:
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(write_later())
+                    group.create_task(fail())
+            else:
+                await asyncio.gather(write_later(), fail())
+        undone.set()
+        await asyncio.to_thread(insert, tx, 3)
+
+    assert outcome(handle) == expected
+
+
 def test_a_session_may_send_its_savepoint_and_its_writes_from_different_threads(outcome):
     async def handle(_, tx):
         with session_of(tx) as session, session.begin():

@@ -87,24 +87,31 @@ class WriteLog:
     Attributes:
         kept_writes: The number of statements that have written, without those that were undone.
         has_mixed_tasks: Whether a rollback undid another task's write, or missed one of its own block's.
+        has_late_write: Whether a task wrote after the block that started it had been undone.
     """
 
     def __init__(self) -> None:
         self.kept_writes = 0
         self.has_mixed_tasks = False
+        self.has_late_write = False
         self._open: list[_Savepoint] = []
+        self._undone_blocks: set[int] = set()
         self._writes: list[Write] = []
 
     def note_write(self, connection: object) -> Write:
         self.kept_writes += 1
         write = Write(connection, _current_origin())
+        if self._undone_blocks:
+            self.has_late_write |= any(own.number in self._undone_blocks for own in write.origin.savepoints())
         if self._open:
             self._writes.append(write)
         return write
 
     def note_savepoint(self, name: str, connection: object) -> None:
         origin = _current_origin()
-        outer = next((savepoint for savepoint in origin.savepoints() if not savepoint.is_released), None)
+        outer = next(
+            (own for own in origin.savepoints() if not own.is_released or own.number in self._undone_blocks), None
+        )
         origin = origin._replace(savepoint=outer)
         self._open.append(_Savepoint(name, next(_numbers), connection, origin, self.kept_writes, len(self._writes)))
         _origin.set(origin._replace(savepoint=self._open[-1]))
@@ -135,10 +142,20 @@ class WriteLog:
             self.has_mixed_tasks |= not (is_exact and all(write.belongs_to(intended) for write in undone))
         return undone
 
+    def note_undone_block(self, name: str, connection: object) -> None:
+        """Record that an error has ended a ``with`` block. The current task leaves it, unlike those that it started."""
+        self.note_rollback(name, connection)
+        block = self._intended(name, connection)
+        self.note_release(name, connection)
+        if block:
+            self._undone_blocks.add(block.number)
+            _origin.set(_origin.get()._replace(savepoint=block.origin.savepoint))
+
     def note_end(self) -> None:
         for savepoint in self._open:
             savepoint.is_released = True
         self._open.clear()
+        self._undone_blocks.clear()
         self._writes.clear()
         self.kept_writes = 0
 
