@@ -109,6 +109,36 @@ def test_a_second_try_may_not_add_to_a_session_that_holds_the_firsts_object(
     assert ("applied twice" in str(error), written(database)) == (not rows, rows)
 
 
+@pytest.mark.parametrize("is_removed, rows", [(False, []), (True, [1, 2])])
+@pytest.mark.parametrize("has_query", [False, True])
+def test_a_second_try_may_add_only_if_the_firsts_object_is_gone(database, monkeypatch, has_query, is_removed, rows):
+    """A query flushes the first try's object, and other objects don't count."""
+    monkeypatch.setitem(sys.modules, "tenacity", sys)
+    errors = [ConnectionError]
+
+    def on_another_thread(*call):
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(*call).result()
+
+    @retried
+    def save(session):
+        if has_query:
+            session.scalar(sa.select(Written))
+        session.add(row := Written(number=3 if errors else 1))
+        if errors:
+            if is_removed:
+                session.expunge(row)
+                on_another_thread(session.add, Written(number=2))
+            raise errors.pop()
+
+    def handle(_, tx):
+        with session_of(tx) as session, session.begin():
+            save(session)
+
+    error = run(handle, database=url_with_empty_table(database), max_attempts=1).error
+    assert ("applied twice" in str(error), written(database)) == (not rows, rows)
+
+
 # --- Savepoints and tasks -------------------------------------------------------------------------------------------
 
 

@@ -9,11 +9,11 @@ thread's stack for each write could deadlock Python 3.11: https://github.com/pyt
 
 from __future__ import annotations
 
-import inspect
 import sys
 from collections import OrderedDict
+from collections.abc import Container, Iterator
 from types import FrameType
-from typing import Final
+from typing import Final, TypeVar
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.commit_checks import refuse
@@ -26,6 +26,8 @@ _COMMITTERS: Final = ("claim_check.handler.call_loop", "claim_check.handler.load
 """The modules whose calls of a handler or of ``apply`` include the commit. A decorator further out is harmless."""
 
 _REMEMBERED_CALLS: Final = 100
+
+_Mark = TypeVar("_Mark")
 
 _SKIPPABLE: Final = (
     "this write through tx is inside one of Powertools' idempotent functions, which is recorded as done before tx "
@@ -43,34 +45,46 @@ def may_be_decorated() -> bool:
     return any(library in sys.modules for library in _LIBRARIES)
 
 
-def check_write(
-    transaction: object, kept_writes: int | None = None, *, commits_itself: bool = False, session: object = None
-) -> None:
+def check_write(transaction: object, kept_writes: int | None = None, *, commits_itself: bool = False) -> None:
     """Refuse a write that's about to be made, if a decorator makes it unsafe.
 
     ``kept_writes`` counts the transaction's writes so far, without those that were undone. If it's None, retries are
-    not checked. A write that ``commits_itself``, as a load does, is safe inside an idempotent function. With a
-    ``session``, the count is of the objects that it has yet to insert.
+    not checked. A write that ``commits_itself``, as a load does, is safe inside an idempotent function.
     """
-    callee = inspect.currentframe() if may_be_decorated() else None
+    for retrying, attempt in _tries_on_stack(transaction, commits_itself=commits_itself):
+        if kept_writes is not None:
+            earlier, kept_before = _first_write(transaction, (retrying, attempt.f_code), attempt, kept_writes)
+            if earlier is not attempt and kept_writes > kept_before:
+                refuse(InvalidSetting(_RETRIED.format(attempt.f_code.co_qualname)), transaction)
+
+
+def check_added(transaction: object, instance: object, session: Container[object]) -> None:
+    """Like `check_write`, for an ORM's new object. A session must not still hold an earlier try's of the same class."""
+    for retrying, attempt in _tries_on_stack(transaction):
+        earlier, added = _first_write(transaction, (retrying, attempt.f_code, type(instance)), attempt, instance)
+        if earlier is not attempt and added is not instance and added in session:
+            refuse(InvalidSetting(_RETRIED.format(attempt.f_code.co_qualname)), transaction)
+
+
+def _tries_on_stack(transaction: object, *, commits_itself: bool = False) -> Iterator[tuple[FrameType, FrameType]]:
+    """Yield the frame of each retry loop, and that of its try. Refuse to be inside an idempotent function."""
+    callee = sys._getframe(1) if may_be_decorated() else None  # noqa: SLF001 - sys._getframe is documented
     while callee is not None and (caller := callee.f_back) is not None:
         module = str(caller.f_globals.get("__name__"))
         if module.startswith(_COMMITTERS):
             return
         if module == _IDEMPOTENCY and not commits_itself:
             refuse(InvalidSetting(_SKIPPABLE), transaction)
-        if kept_writes is not None and module.partition(".")[0] in _RETRY_LIBRARIES:
-            _check_try(transaction, caller, callee, kept_writes, session)
+        if module.partition(".")[0] in _RETRY_LIBRARIES:
+            yield caller, callee
         callee = caller
 
 
-def _check_try(transaction: object, retrying: FrameType, attempt: FrameType, kept_writes: int, session: object) -> None:
-    """Compare a try with the latest one of the same retry loop that wrote. Each try has a frame of its own."""
-    tries: OrderedDict[object, tuple[FrameType, int]] = vars(transaction).setdefault("_tries", OrderedDict())
-    key = retrying, attempt.f_code, session
-    earlier, kept_before = tries.pop(key, (attempt, kept_writes))
-    tries[key] = attempt, kept_before
+def _first_write(transaction: object, loop: object, attempt: FrameType, mark: _Mark) -> tuple[FrameType, _Mark]:
+    """Return the latest try of a retry loop that wrote, and its first write's mark. Each try has a frame of its own."""
+    tries: OrderedDict[object, tuple[FrameType, _Mark]] = vars(transaction).setdefault("_tries", OrderedDict())
+    latest = tries.pop(loop, (attempt, mark))
+    tries[loop] = latest if latest[0] is attempt else (attempt, mark)
     if len(tries) > _REMEMBERED_CALLS:  # frames keep their variables in memory
         tries.popitem(last=False)
-    if earlier is not attempt and kept_writes > kept_before:
-        refuse(InvalidSetting(_RETRIED.format(attempt.f_code.co_qualname)), transaction)
+    return latest
