@@ -100,7 +100,7 @@ CASES = {
     "one-message-with-fifo": _remove_and_set_batch_size(fifo=True),
     "upgrade": Case("Upgrade the library", replace(FAN_OUT, release=NEWEST), [Step(release=None)], and_back=True),
     "upgrade-with-10-partners": Case(
-        "Upgrade the library", Version(release=NEWEST, partners=10), [Step(release=None)], and_back=True
+        "Upgrade the library", Version(release=NEWEST, partners=10), [Step(release=None, catch_up=True)], and_back=True
     ),
     "second-partner": Case("Add a partner", Version(partners=1), [Step(partners=2)]),
     "second-isolated-partner": Case("Add a partner", Version(partners=1, isolate_tenants=True), [Step(partners=2)]),
