@@ -481,6 +481,17 @@ def test_any_of_uvs_settings_can_name_the_index(tmp_path, monkeypatch, private_i
     assert (asset.ignored_indexes, (asset.path / "rates" / "__init__.py").read_text()) == ([], "private")
 
 
+@pytest.mark.parametrize("setting", ["all-extras = true", 'output-file = "requirements.txt"'])
+def test_checking_the_indexes_ignores_uvs_settings_for_locking(tmp_path, monkeypatch, private_index, setting) -> None:
+    monkeypatch.setenv("UV_INDEX", private_index)
+    file = write_files(tmp_path / "cwd", {"requirements.in": "rates"}) / "requirements.txt"
+    command = ["pip", "compile", "--generate-hashes", "requirements.in", "--output-file", file.name]
+    uv.run([uv.find_uv(), *command], cwd=file.parent).check_returncode()
+    locked = file.read_text()
+    (tmp_path / "uv.toml").write_text(f"[pip]\n{setting}\n")
+    assert (bundle(requirements_lock=file).ignored_indexes, file.read_text()) == ([], locked)
+
+
 # --- Packages that the library needs, too ---------------------------------------------------------------------------
 
 
