@@ -152,8 +152,9 @@ def _finish_import(templates: Templates, imported: s3.IBucket) -> Iterator[Findi
             f"load_from() was given '{imported.node.path}', an import of it",
             "this app also sets its notifications, and any change to those turns EventBridge off, so files are missed",
             "pass the bucket's own construct to load_from(), after adding its notifications. Deploying that removes "
-            "any notifications that were added outside this construct, so save them first, and put them back. It also "
-            "replaces the rules for these files, so run claim-check catch-up afterward",
+            "any notifications that were added outside this construct, so first save the bucket's whole notification "
+            "configuration, and afterward put all of it back. It also replaces the rules for these files, so then run "
+            "claim-check catch-up",
         )
 
 
