@@ -44,6 +44,12 @@ class Metric:
     LASTING_UNAVAILABLE: Final = "LastingUnavailable"
     LASTING_COMMIT_FAILED: Final = "LastingCommitFailed"
 
+    FAILING: Final = "Failing"
+    """The number of lasting failures, denied requests, and failures of a message that has long been retried."""
+
+    TAMPERING: Final = "Tampering"
+    """The number of deliveries that failed with one of the `TAMPERING_CODES`."""
+
     SELF_TRIGGERED: Final = "SelfTriggered"
     """The number of processed messages whose handler published to its own queue."""
 
@@ -140,6 +146,11 @@ LASTING_METRICS: Final[Mapping[str, str]] = {
     ErrorCode.UNAVAILABLE: Metric.LASTING_UNAVAILABLE,
 }
 """For each error code that a retry usually resolves, the metric that counts only the failures that aren't brief."""
+
+TAMPERING_CODES: Final = frozenset(
+    {ErrorCode.CHECKSUM_MISMATCH, ErrorCode.CLAIM_MISMATCH, ErrorCode.UNTRUSTED_REFERENCE}
+)
+"""The error codes that can mean that someone has changed a payload or forged a message."""
 
 OTHER_REASON: Final = "Other"
 """The reason under which a dead-lettered message is counted if it has none of this library's error codes."""
