@@ -70,11 +70,12 @@ class AwsTestStack(cdk.Stack):
         self._add_standard_pipeline()
         self._pipeline("Fifo", fifo=FIFO, batch_size=10)
         one_message = self._pipeline("OneMessage")  # no topic or outbox, which would lengthen its retention
-        self._output(NewDeadLettersAlarm=one_message.alarms.alarms["NewDeadLetters"].alarm_name)
+        self._output(DeadLettersAlarm=one_message.alarms.alarms["DeadLetters"].alarm_name)
         self._add_ingest("Notified", batch_size=10)
         self._add_ingest("Bridged", through="eventbridge", fifo=FIFO)
         self._add_bare_queues()
         self._function("CannotStart", "cannot_start.handle")
+        self._function("NeverRuns", "cannot_start.handle")
 
     def _add_standard_pipeline(self):
         pipeline = self._pipeline("Standard", max_batching_window=cdk.Duration.seconds(2))
@@ -90,7 +91,8 @@ class AwsTestStack(cdk.Stack):
         outbox.grant_stage(self._function("Stager", "producers.stage", environment=outbox.stage_environment()))
         self._output(
             Relay=outbox.relay.function.function_name,
-            ChecksumAlarm=pipeline.alarms.alarms["ChecksumMismatch"].alarm_name,
+            ChecksumAlarm=pipeline.alarms.alarms["Tampering"].alarm_name,
+            OutboxLagAlarm=outbox.alarms["OutboxLag"].alarm_name,
             UploadApi=UploadApi(self, "Uploads", pipeline=pipeline, handler_package=CODE).url,
         )
 
@@ -179,6 +181,7 @@ class AwsTestStack(cdk.Stack):
             MovedFromQueue=sqs.Queue(self, "MovedFrom", fifo=True, dead_letter_queue=after_one_receive).queue_url,
             RepeatedQueue=sqs.Queue(self, "Repeated", fifo=True).queue_url,
             HiddenQueue=sqs.Queue(self, "Hidden").queue_url,
+            UnusedQueue=sqs.Queue(self, "Unused").queue_url,
         )
 
     def _function(self, name, handler, **options):

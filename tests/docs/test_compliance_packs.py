@@ -70,4 +70,3 @@ def test_stack_hardened_as_the_security_page_advises_has_only_the_documented_cdk
     about_logs = SECTION.partition("For an `AccessLogBucket`")[2]
     assert {rule for rule, _ in set(everything) - set(found)} == set(re.findall(r"`(\w+)`", about_logs))
     assert {rule for rule, _ in found} == {rule for rule, _, advice in ROWS if "Acknowledge" in advice}
-    assert {path.split("/")[-2] for rule, path in found if rule == "CloudWatchAlarmAction"} == {"RedriveRunning"}

@@ -34,7 +34,7 @@ def test_the_example_handles_one_message_outlasts_an_outage_and_notifies(monkeyp
     assert pipeline.consumer_environment()["CLAIM_CHECK_RETRY_FOR_SECONDS"] == "900"
     template = Template.from_stack(cdk.Stack.of(pipeline))
     silent = template.find_resources("AWS::CloudWatch::Alarm", {"Properties": {"AlarmActions": Match.absent()}})
-    assert [name[:-8] for name in silent] == ["PipelineAlarmsRedriveRunning"]
+    assert silent == {}
     template.has_resource_properties("AWS::SNS::Subscription", {"Protocol": "email"})
 
 

@@ -9,26 +9,26 @@ from typing import Any
 
 import pytest
 import typer
+from aws_cdk.assertions import Template
 from typer.main import get_command
 
 from claim_check_ops.cli import app
 from tests.support.pages import DOCS, anchors
+from tests.support.paging import apps
 from tests.support.runbook import DAY_TO_DAY, RECOVERY, RUNBOOK, commands, commands_in, section, steps
+from tests.support.templates import make_stack, resources
 
 COMMAND = get_command(app)
 USAGE_ERROR: Any = typer.BadParameter.__base__
 """The mistake of whoever typed; its module is typer's own."""
 
-RELEASED_ALARMS = """
-    AccessDenied ApiErrors ArchiveBehind ArchiveFailed ArchiveNotRunning ChecksumMismatch ClaimMismatch CommitFailed
-    Conflict DeadLetterRetention DeadLetters DeadPointers FunctionErrors FunctionThrottles GroupBlocked
-    HalfOfRetention HandlerCrashed InFlight InboxThrottles IngestAccessDenied IngestAge IngestDeadLetters
-    IngestDifferences InvalidEnvelope LedgerConflicts LedgerThrottles LongRetries MissingPayload OutboxFailed
-    OutboxLag OutboxStreamAge PayloadRetention PublishFailed QueueAge ReconciliationOverdue RedriveRunning Stale
-    StuckWork Unavailable UndeliveredEvents UndeliveredRuns UnknownEvents UnknownPayloads UnsupportedVersion
-    UntrustedReference WorkAge
+REMOVED_ALARMS = """
+    AccessDenied ApiErrors ArchiveBehind ChecksumMismatch ClaimMismatch CommitFailed Conflict FunctionThrottles
+    HandlerCrashed InFlight InboxThrottles IngestAccessDenied IngestAge IngestDeadLetters InvalidEnvelope
+    LedgerConflicts LedgerThrottles LongRetries MissingPayload OutboxStreamAge QueueAge RedriveRunning Stale Unavailable
+    UnknownEvents UnsupportedVersion UntrustedReference
 """
-"""Deployed alarms link to their entries, so a name stays here even if its alarm is renamed or removed."""
+"""Stacks that haven't been upgraded link to these, so each keeps an anchor at the entry that has its fix."""
 
 RELEASED_ENTRIES = """
     a-database-was-restored a-fifo-group-is-blocked a-file-is-partly-loaded a-file-never-arrived
@@ -70,6 +70,25 @@ def _files_to_pass(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("_files_to_pass")
 def test_every_command_parses(line: str) -> None:
     parse(line)
+
+
+@pytest.mark.parametrize(
+    "build",
+    [apps.archived, apps.blocking_ingest, apps.outbox, apps.own_producer, apps.producers, apps.reconciled, apps.routes],
+)
+def test_each_alarms_description_names_a_command_that_parses_and_fits_with_long_names(build: Any) -> None:
+    stack = make_stack()
+    build(stack)
+    for name, alarm in resources(Template.from_stack(stack), "AWS::CloudWatch::Alarm").items():
+        description = alarm["AlarmDescription"]
+        parts = description["Fn::Join"][1] if isinstance(description, dict) else [description]
+        text = "".join(part if isinstance(part, str) else "x" * 170 for part in parts)
+        assert len(text) <= 1024, name
+        quoted = re.findall(r"'((?:claim-check|aws) [^']+)'", text)
+        assert quoted, name
+        for line in quoted:
+            if line.startswith("claim-check "):
+                parse(line)
 
 
 @pytest.mark.parametrize(
@@ -122,11 +141,11 @@ def entries() -> dict[str, tuple[str, str]]:
 
 
 def linked_anchors() -> set[str]:
-    """The anchors of released alarms, and of the alarms and error codes in the generated reference."""
+    """The anchors of the alarms and error codes in the generated reference."""
     reference = "".join((DOCS / "reference" / name).read_text(encoding="utf-8") for name in ("metrics.md", "errors.md"))
     current = set(re.findall(r"\[[A-Z]\w+\]\(\.\./runbook\.md#([\w-]+)\)", reference))
     assert {"alarm-consumerstopped", "handlerfailed"} <= current
-    return current | {f"alarm-{name.lower()}" for name in RELEASED_ALARMS.split()}
+    return current
 
 
 def test_each_alarm_and_code_has_an_anchor_at_the_entry_with_its_name() -> None:
@@ -138,7 +157,8 @@ def test_each_alarm_and_code_has_an_anchor_at_the_entry_with_its_name() -> None:
 
 
 def test_links_from_earlier_releases_still_lead_to_an_entry() -> None:
-    assert set(RELEASED_ENTRIES.split()) - anchors(DOCS / "runbook.md") == set()
+    linked = {*RELEASED_ENTRIES.split(), *(f"alarm-{name.lower()}" for name in REMOVED_ALARMS.split())}
+    assert linked - anchors(DOCS / "runbook.md") == set()
 
 
 def test_each_alarm_and_code_leads_to_an_action() -> None:

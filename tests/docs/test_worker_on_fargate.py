@@ -12,10 +12,10 @@ from aws_cdk.assertions import Template
 
 from claim_check import Event, EventStates, Producer
 from claim_check.aws.session import shared
+from claim_check.errors import ERROR_CODES
 from claim_check.metrics import METRIC_DIMENSION
 from claim_check.settings import PRODUCER_OUTPUT, WORKER_OUTPUT
 from claim_check_cdk.consumers.fargate_worker import HEALTH_FILE
-from claim_check_cdk.monitoring.pipeline_alarms import ALARMED_CODES
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
 from claim_check_ops.ui.server import serve
 from demo.deployment import is_empty
@@ -146,9 +146,9 @@ def test_the_container_processes_messages_reports_metrics_and_stops(embedded_aws
     assert not is_healthy()
 
     documents = [json.loads(line) for line in log.read_text().splitlines() if line.startswith('{"_aws"')]
-    metrics = next(document for document in documents if "MissingPayload" in document)
+    metrics = next(document for document in documents if "Tampering" in document)
     (directive,) = metrics["_aws"]["CloudWatchMetrics"]
-    (alarm,) = embedded_aws.cloudwatch.describe_alarms(AlarmNamePrefix="MissingPayload")["MetricAlarms"]
+    (alarm,) = embedded_aws.cloudwatch.describe_alarms(AlarmNamePrefix="Tampering")["MetricAlarms"]
     assert alarm["Namespace"] == directive["Namespace"]
     assert directive["Dimensions"] == [[METRIC_DIMENSION]]
     assert alarm["Dimensions"] == [{"Name": METRIC_DIMENSION, "Value": metrics[METRIC_DIMENSION]}]
@@ -198,7 +198,7 @@ def test_stopping_the_worker_during_a_job_does_not_count_as_a_crash(embedded_aws
         assert process.wait() == 0
     assert "hangs or crashes" not in run_command(embedded_aws, "status").stdout
     lines = [json.loads(line) for line in log.read_text().splitlines() if line.startswith("{")]
-    assert [line for line in lines if line.get("level") == "ERROR" or line.keys() & ALARMED_CODES.keys()] == []
+    assert [line for line in lines if line.get("level") == "ERROR" or line.keys() & {*ERROR_CODES, "Failing"}] == []
     with running(embedded_aws, log, ["worker", "--handler", "scans:handle"], variables) as process:
         state = EventStates.from_stack("Worker").get(published, wait_seconds=60)
         stop(embedded_aws, process, container)

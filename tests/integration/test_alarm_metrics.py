@@ -134,6 +134,7 @@ def test_every_alarm_watches_a_metric_that_is_emitted(
     assert {ErrorCode.MISSING_PAYLOAD, ErrorCode.CHECKSUM_MISMATCH, ErrorCode.ACCESS_DENIED} <= {
         name for _, name, _ in own & found
     }
+    assert {Metric.FAILING, Metric.TAMPERING} <= {name for _, name, _ in own & found}
     seen = {Metric.GROUP_BLOCKED, Metric.PAYLOAD_RETENTION_LEFT, Metric.NEW, Metric.PROCESSED, Metric.PUBLISHED}
     assert seen <= {name for _, name, _ in own & found}, "watched as the deployed functions emit them"
 

@@ -1,11 +1,11 @@
-"""Alarms on metric math deploy to the emulator, and ``claim-check status`` reports them."""
+"""Alarms with metric math or a warm-up deploy to the emulator, and ``claim-check status`` reports them."""
 
 import json
 from pathlib import Path
 
 import aws_cdk as cdk
 
-from claim_check_cdk import ClaimCheckPipeline
+from claim_check_cdk import ClaimCheckPipeline, Outbox
 from claim_check_ops.local import EmbeddedAws
 from tests.support.deployed import deploy, run_command
 from tests.support.templates import flags, make_stack
@@ -13,7 +13,8 @@ from tests.support.templates import flags, make_stack
 
 def test_status_links_a_stopped_consumer_to_the_runbook(embedded_aws: EmbeddedAws, tmp_path: Path) -> None:
     app = cdk.App(context=flags(), outdir=str(tmp_path))
-    ClaimCheckPipeline(make_stack(app=app), "Pipeline")
+    stack = make_stack(app=app)
+    Outbox(stack, "Outbox", destinations={"orders": ClaimCheckPipeline(stack, "Pipeline")})
     app.synth()
     deploy(embedded_aws, tmp_path)
     name = "ConsumerStopped Stack/Pipeline/Alarms"

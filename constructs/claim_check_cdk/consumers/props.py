@@ -86,8 +86,8 @@ class HandlerProps(FunctionProps, total=False):
     """Whether to log errors with their messages and tracebacks, which can contain payload data. By default, logs show
     only an error's type and frames."""
     max_age: Duration | None
-    """The age at which a received message triggers the ``WorkAge`` or ``IngestAge`` alarm. Defaults to the longest of
-    one hour, ``timeout``, and ``retry_for`` plus 15 minutes, but at most half of the queue's retention."""
+    """The age at which a received message triggers the ``WorkAge`` alarm. Defaults to the longest of one hour,
+    ``timeout``, and ``retry_for`` plus 15 minutes, but at most half of the queue's retention."""
     alarm_topic: sns.ITopic | None
     """An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. Without it, synthesis fails,
     unless you act on the alarms yourself, use the emulator, or pass ``alarms=False`` to a pipeline."""

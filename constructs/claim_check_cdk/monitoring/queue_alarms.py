@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Final, cast
@@ -19,6 +20,7 @@ from claim_check_cdk.base.tokens import differ
 from claim_check_cdk.monitoring.alarm_set import (
     HOURLY_GAP,
     MESSAGES_VISIBLE,
+    RETRY_GAP,
     AlarmSet,
     Metrics,
     Operand,
@@ -42,83 +44,119 @@ _MESSAGES: Final = {
     "hidden": Operand("ApproximateNumberOfMessagesNotVisible", "Maximum"),
 }
 
-_QUEUE: Final = {
-    "InFlight": Rule(
-        metric="ApproximateNumberOfMessagesNotVisible",
-        statistic="Maximum",
-        threshold=0.8 * SQS_MAX_IN_FLIGHT,
-        datapoints=3,
-        periods=5,
-        what_to_do=f"The queue is close to SQS's limit of {SQS_MAX_IN_FLIGHT:,} messages in flight, beyond which no "
-        "messages can be received. Look for handlers that hang or fail slowly, lower the maximum concurrency, and do "
-        "not start another redrive.",
-    ),
-    "ConsumerStopped": Rule(
-        metric="IF(received + hidden > 0, 0, visible)",
-        operands={**_MESSAGES, "received": Operand("NumberOfMessagesReceived")},
-        datapoints=_STOPPED_MINUTES,
-        periods=_STOPPED_MINUTES,
-        what_to_do=f"Messages have been waiting for {_STOPPED_MINUTES} minutes, and none was received or in flight. "
-        "Check that the event source mapping is enabled or a worker is running, and that its role can use the queue "
-        "and the queue's key.",
-    ),
-}
+_IN_FLIGHT: Final = SQS_MAX_IN_FLIGHT * 4 // 5
+
+_CONSUMER_STOPPED: Final = Rule(
+    metric="IF(received + hidden > 0, 0, visible)",
+    operands={**_MESSAGES, "received": Operand("NumberOfMessagesReceived")},
+    datapoints=_STOPPED_MINUTES,
+    periods=_STOPPED_MINUTES,
+    what_to_do=f"Messages have been waiting for {_STOPPED_MINUTES} minutes, and none was received or in flight. Run "
+    "'claim-check status'. Enable the event source mapping or start a worker, and check that its role can use the "
+    "queue and the queue's key.",
+)
+
+_REDRIVE: Final = (
+    "Run 'claim-check status', which shows their errors and the command that lists them. Fix the cause, and preview "
+    "a redrive with 'claim-check dlq redrive'. Don't publish them again under a new ID, which can load rows twice."
+)
+
+# Only `visible`, which also shows the messages that SQS itself moves. Listing a DLQ hides its messages for a while, and
+# SQS sometimes reports a hidden message for an empty queue.
+_DEAD_LETTERS: Final = Rule(
+    metric=MESSAGES_VISIBLE,
+    statistic="Maximum",
+    periods=RETRY_GAP,
+    what_to_do=f"The dead-letter queue has messages. {_REDRIVE}",
+)
+
+# The condition holds if the DLQ already had visible messages, since the first ones trigger `DeadLetters`. Its size
+# includes hidden messages, so that a listing isn't growth. `sent` shows arrivals that a redrive has offset, but not
+# the messages that SQS itself moves.
+_NEW_DEAD_LETTERS: Final = Rule(
+    metric="IF(visible > DIFF(visible), IF(DIFF(visible + hidden) > 0, 1, sent), 0)",
+    operands={**_MESSAGES, "sent": Operand("NumberOfMessagesSent")},
+    periods=HOURLY_GAP,
+    what_to_do=f"More messages were dead-lettered, possibly for another reason than the earlier ones. {_REDRIVE}",
+)
 
 _LOST_EVENTS: Final = "LostEvents"
 _LOST_BY_RULE: Final = Rule(
     metric="InvocationsFailedToBeSentToDlq",
     periods=HOURLY_GAP,
     what_to_do="Events are being lost: they reach neither the queue nor its queue of undelivered events. Check that "
-    "the queues' KMS key is enabled, and that its policy and theirs allow SNS or EventBridge. Then follow the runbook "
-    "to recover the events.",
+    "the queues' KMS key is enabled, and that its policy and theirs allow SNS or EventBridge. Then recover a "
+    "pipeline's files with 'claim-check catch-up', or an ingest's with 'claim-check ingest reconcile'. Senders must "
+    "republish other events with the same IDs.",
 )
 _LOST_BY_TOPIC: Final = replace(_LOST_BY_RULE, metric="NumberOfNotificationsFailedToRedriveToDlq")
 
 
-def watch_queue(alarms: AlarmSet, queue: sqs.IQueue, age: int, blocking_retention: int | None, age_alarm: str) -> None:
-    """Add the alarms on a queue's SQS metrics.
+def watch_queue(
+    alarms: AlarmSet, scope: IConstruct, queue: sqs.IQueue | None, age: int, blocking_retention: int | None
+) -> None:
+    """Add the alarms on messages that wait: because they're late, their consumer has stopped, or they're blocked.
 
-    ``age_alarm`` is the ID of the consumer's own alarm for late messages, and ``age`` is its threshold. ``QueueAge`` is
-    the fallback for when the consumer emits no metrics, so its threshold is higher. For a FIFO queue with
-    ``on_poison="block"``, it's half of the retention.
+    ``age`` is the threshold for the age that the consumer reports. SQS's own metric is the fallback for when the
+    consumer reports nothing, so its threshold is higher. With ``on_poison="block"``, it's half of the retention.
     """
-    if blocking_retention is None:
-        threshold = int(1.5 * age)
-        what_to_do = (
-            f"The oldest message in the queue is old. If {age_alarm} is in ALARM too, messages are only processed "
-            "late. If not, no consumer reads the queue: check whether the event source mapping is enabled, and the "
-            "function; or whether a worker is running."
-        )
-    else:
-        threshold = blocking_retention // 2
-        what_to_do = (
-            f"{_half_of(blocking_retention)} If the consumer emits no metrics, it does not read the queue: check the "
-            "event source mapping and the function, or the worker, and lengthen the retention of the queue meanwhile."
-        )
-    too_old = Rule(
-        metric="ApproximateAgeOfOldestMessage",
-        statistic="Maximum",
-        threshold=threshold,
-        datapoints=3,
-        periods=5,
-        what_to_do=what_to_do,
+    # An operand that never has a value might disable the alarm, and a queue's metrics exist only in its own account.
+    has_metrics = queue is not None and not differ(queue.env.account, Stack.of(scope).account)
+    of_queue = queue_metrics(queue) if queue is not None and has_metrics else None
+    oldest = int(1.5 * age) if blocking_retention is None else blocking_retention // 2
+    limits = {"age": age}
+    if of_queue is not None:
+        limits |= {"oldest": oldest, "hidden": _IN_FLIGHT}
+    late = _any_reached(
+        limits,
+        of_queue,
+        f"Messages are processed late (older than {format_seconds(age)}), or the queue is close to SQS's limit of "
+        "messages in flight. Run 'claim-check status'. Fix any failures first, and stop any redrive. Otherwise, raise "
+        "max_concurrency, or raise max_age if the wait is intended.",
     )
-    alarms.add({**_QUEUE, "QueueAge": too_old}, queue_metrics(queue))
-    alarm = alarms.alarms["QueueAge"]
-    check_final_template(alarm, partial(check_age_alarm, queue, alarm))
+    alarms.add({"WorkAge": replace(late, datapoints=3, periods=3 * RETRY_GAP)})
+    if blocking_retention is not None:
+        alarms.add(_blocked_groups(blocking_retention, of_queue))
+    if queue is not None:
+        alarms.add({"ConsumerStopped": _CONSUMER_STOPPED}, queue_metrics(queue))
+        alarm = alarms.alarms["WorkAge" if blocking_retention is None else "HalfOfRetention"]
+        check_final_template(alarm, partial(check_age_alarm, queue, alarm, oldest))
+
+
+def _any_reached(limits: Mapping[str, int], of_queue: Metrics | None, what_to_do: str) -> Rule:
+    """Return an alarm rule that breaches when any of the consumer's or the queue's metrics reaches its limit."""
+    known = {
+        "age": Operand(Metric.MESSAGE_AGE, "Maximum"),
+        "oldest": Operand("ApproximateAgeOfOldestMessage", "Maximum", of_queue),
+        "hidden": replace(_MESSAGES["hidden"], source=of_queue),
+    }
+    expression = " + ".join(f"({name} >= {limit})" for name, limit in limits.items())
+    return Rule(metric=expression, operands={name: known[name] for name in limits}, what_to_do=what_to_do)
+
+
+def _blocked_groups(retention: int, of_queue: Metrics | None) -> dict[str, Rule]:
+    """Return the alarm rules for blocked message groups in a FIFO queue that has no DLQ."""
+    expiring = _any_reached(
+        dict.fromkeys(["age"] if of_queue is None else ["age", "oldest"], retention // 2),
+        of_queue,
+        f"The oldest message has reached half of the queue's retention of {format_seconds(retention)}. There is no "
+        "dead-letter queue: a message that expires is lost, and its group continues without it. Run 'claim-check "
+        "status' and fix the cause, or lengthen the retention of the queue now, which also applies to its messages.",
+    )
+    return {
+        "GroupBlocked": Rule(
+            metric=Metric.GROUP_BLOCKED,
+            periods=_RETRY_WINDOW,
+            what_to_do="A message that keeps failing blocks its message group; other groups continue. Find it with "
+            "'claim-check status', and fix the cause before the queue's retention ends and deletes messages. The "
+            "group then continues in order within 15 minutes.",
+        ),
+        "HalfOfRetention": replace(expiring, periods=_RETRY_WINDOW),
+    }
 
 
 def watch_dead_letters(alarms: AlarmSet, dead_letter_queue: sqs.IQueue, retention: int) -> None:
-    """Add alarms for new dead letters and for expiring ones, which go unnoticed while the main DLQ alarm is on."""
-    # No metric counts the messages that SQS itself moves, so also watch the DLQ's size. That includes hidden messages,
-    # because listing a DLQ hides them for a moment.
-    growing = Rule(
-        metric="sent + IF(DIFF(visible + hidden) > 0, 1, 0)",
-        operands={"sent": Operand(Metric.DEAD_LETTERED, source=alarms.metrics), **_MESSAGES},
-        periods=HOURLY_GAP,
-        what_to_do="Messages were dead-lettered in the last hour. List them by reason with 'claim-check dlq list', "
-        "fix the cause, then redrive a few and watch.",
-    )
+    """Add the alarm on a DLQ's first messages, and those on later and expiring ones, which the first would hide."""
     # SQS's age metric skips messages that have been received three times, and listing a DLQ receives them. So check
     # that the DLQ had messages in every hour for half of its retention. That's at most seven days, which just fits
     # CloudWatch's longest window. By default, a message spends up to four of its 14 days in the source queue, so an
@@ -134,35 +172,8 @@ def watch_dead_letters(alarms: AlarmSet, dead_letter_queue: sqs.IQueue, retentio
         "when its retention ends. See their deadlines with 'claim-check dlq list', and redrive, export, or delete "
         "them.",
     )
-    alarms.add({"NewDeadLetters": growing, "DeadLettersExpiring": expiring}, queue_metrics(dead_letter_queue))
-
-
-def blocked_groups(retention: int) -> dict[str, Rule]:
-    """Return the alarm rules for blocked message groups in a FIFO queue that has no DLQ."""
-    return {
-        "GroupBlocked": Rule(
-            metric=Metric.GROUP_BLOCKED,
-            periods=_RETRY_WINDOW,
-            what_to_do="A message that keeps failing blocks its message group; other groups continue. Find it in the "
-            "log (errorCode, messageId) or among the open inbox rows, and fix the cause before the queue's retention "
-            "ends and deletes messages. The group then continues in order within 15 minutes.",
-        ),
-        "HalfOfRetention": Rule(
-            metric=Metric.MESSAGE_AGE,
-            statistic="Maximum",
-            threshold=retention // 2,
-            periods=_RETRY_WINDOW,
-            what_to_do=f"{_half_of(retention)} Fix the cause that the alarm GroupBlocked reports, or lengthen the "
-            "retention of the queue now, which also applies to the messages in it.",
-        ),
-    }
-
-
-def _half_of(retention: int) -> str:
-    return (
-        f"The oldest message has reached half of the queue's retention of {format_seconds(retention)}. There is no "
-        "dead-letter queue: a message that expires is lost, and its group continues without it."
-    )
+    rules = {"DeadLetters": _DEAD_LETTERS, "NewDeadLetters": _NEW_DEAD_LETTERS, "DeadLettersExpiring": expiring}
+    alarms.add(rules, queue_metrics(dead_letter_queue))
 
 
 def watch_route(
@@ -172,6 +183,9 @@ def watch_route(
 
     An event is lost if delivery fails both to the queue and to the queue for undelivered events. The two use the same
     KMS key, so an unusable key blocks both. Only the metrics of the topic or rule then show the loss.
+
+    Each source has its own alarm, because its metric has no value until an event is lost, and so can't be added to
+    another.
 
     Rules that already have the alarm are skipped. ``source`` is the topic or event bus that sends the events, and
     defaults to the default event bus. A source in another account gets no alarm, because its metrics are in that

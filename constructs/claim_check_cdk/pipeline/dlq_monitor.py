@@ -39,9 +39,12 @@ from claim_check_cdk.consumers.props import archive_days
 from claim_check_cdk.functions.function_options import ExtensionProps, function_arguments
 from claim_check_cdk.monitoring.alarm_set import (
     AlarmSet,
+    Operand,
     Rule,
     consumer_props_of,
+    job_failing,
     queue_metrics,
+    read_logs,
     unique_service_name,
 )
 from claim_check_cdk.parts import PipelineInbox, PipelineQueue
@@ -201,6 +204,7 @@ class DlqMonitor(Construct):
             encryption_key=encryption_key,
             **function_arguments(props),
         )
+        self._sampler = sampler.construct
         self.function: lambda_.Function = sampler.function
         self.schedule = sampler.schedule
         self.undelivered: sqs.Queue = sampler.undelivered
@@ -269,14 +273,14 @@ class DlqMonitor(Construct):
         dlq = queue.dead_letter_queue
         alarms = AlarmSet(Construct(self, "Alarms"), service=self.service, topic=topic)
         alarms.serve(queue)
-        alarms.watch_function(self.function, prefix="DeadLetter")
-        alarms.watch_undelivered_runs(self.undelivered)
+        alarms.add({"JobFailing": job_failing({"": self._sampler}, self.undelivered)})
         period = max(HOUR, math.ceil(times.interval / HOUR) * HOUR)
         if inbox is not None:
             alarms.add(_inbox_alarms(period, queue.retention_plan(), has_dlq=dlq is not None))
         if self.archive_bucket is not None and dlq is not None:
-            alarms.add(_archive_alarms(period, times.retention, times.margin))
-            alarms.add(_running_alarm(period, times.retention), queue_metrics(dlq))
+            logs = read_logs(self._sampler)
+            alarms.add(_archive_alarm(period, times, logs))
+            alarms.add(_running_alarm(period, times.retention, logs), queue_metrics(dlq))
         return alarms.alarms
 
     # --- Archive ----------------------------------------------------------------------------------------------------
@@ -459,7 +463,7 @@ def _inbox_alarms(period: int, plan: RetentionPlan, *, has_dlq: bool) -> dict[st
             periods=_PERIODS,
             period_seconds=period,
             what_to_do="Inbox rows are stuck: their lease ended, or their last attempt failed, long ago. On FIFO a "
-            "message group can wait behind each. Find them among the open rows of the inbox.",
+            "message group can wait behind each. List them with 'claim-check inbox list --stuck'.",
         )
     }
     if has_dlq:
@@ -472,37 +476,35 @@ def _inbox_alarms(period: int, plan: RetentionPlan, *, has_dlq: bool) -> dict[st
             periods=_PERIODS,
             period_seconds=period,
             what_to_do=f"Within {_DAYS_TO_REDRIVE} days, a dead-lettered message will be deleted, or be too old to "
-            "redrive. Fix the cause, and redrive it now.",
+            "redrive. Find it with 'claim-check dlq list', fix the cause, and redrive it now.",
         )
     return rules
 
 
-def _archive_alarms(period: int, retention: int, margin: int) -> dict[str, Rule]:
-    overdue = retention - margin // 2
-    deleted = f"SQS deletes it after {format_seconds(retention)}."
+def _archive_alarm(period: int, times: _MonitorTimes, logs: str) -> dict[str, Rule]:
+    """Return the rule for a message that still can't be archived a run after it was due, or that's late for any reason.
+
+    Each run emits both metrics, even if they're zero.
+    """
+    retried = times.retention - times.margin + times.interval
+    overdue = times.retention - times.margin // 2
     return {
-        "ArchiveBehind": Rule(
-            metric=Metric.OLDEST_DEAD_LETTER,
-            statistic="Maximum",
-            threshold=overdue,
-            periods=_PERIODS,
-            period_seconds=period,
-            what_to_do=f"A dead-lettered message is older than {format_seconds(overdue)} and not archived. {deleted} "
-            "Read the newest errors of the archive's function. If they cannot be fixed in time, redrive the message or "
-            "lengthen the DLQ's retention.",
-        ),
         "ArchiveFailed": Rule(
-            metric=Metric.ARCHIVE_FAILED,
-            datapoints=_PERIODS,
+            metric=f"(failed > 0) * (oldest >= {retried}) + (oldest >= {overdue})",
+            operands={
+                "failed": Operand(Metric.ARCHIVE_FAILED),
+                "oldest": Operand(Metric.OLDEST_DEAD_LETTER, "Maximum"),
+            },
             periods=_PERIODS,
             period_seconds=period,
-            what_to_do="Dead-lettered messages cannot be archived, or not be deleted from the DLQ afterwards. They are "
-            "still in the DLQ. Read the newest errors of the archive's function.",
-        ),
+            what_to_do="Dead-lettered messages weren't archived on time, and SQS deletes them after "
+            f"{format_seconds(times.retention)}. Run {logs}. If you can't fix the error before the deadline in "
+            "'claim-check dlq list', redrive or export them.",
+        )
     }
 
 
-def _running_alarm(period: int, retention: int) -> dict[str, Rule]:
+def _running_alarm(period: int, retention: int, logs: str) -> dict[str, Rule]:
     """Return the rule for an alarm that fires if the scheduled Lambda function stops archiving the whole DLQ.
 
     A complete run receives messages until SQS returns an empty response. So the alarm fires if the DLQ's
@@ -519,7 +521,7 @@ def _running_alarm(period: int, retention: int) -> dict[str, Rule]:
             period_seconds=period,
             what_to_do="The archive's function has not read the dead-letter queue to its end for three runs: it does "
             f"not run, fails early, or takes too long. SQS deletes messages after {format_seconds(retention)}, "
-            "archived or not. Check whether the schedule is enabled, and invoke the function manually.",
+            f"archived or not. Run {logs}. If the log is empty, enable the function's schedule.",
         )
     }
 

@@ -18,7 +18,6 @@ from claim_check_cdk.pipeline.mismatches import warn_of_missing_key
 from claim_check_cdk.pipeline.props import PipelineProps
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.stores.inbox_table import inbox_for
-from claim_check_cdk.stores.postgres_store import PostgresStore
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +42,7 @@ def make_resources(consumer: QueueConsumer, props: PipelineProps, service: str, 
         warn_of_missing_key(bucket, bucket.bucket)
     given = props.get("store") or props.get("inbox")
     inbox = given if isinstance(given, PipelineInbox) else inbox_for(pipeline, given, props.get("encryption_key"))
-    alarms = _make_alarms(consumer, service, inbox, terms)
+    alarms = _make_alarms(consumer, service, terms)
     return Resources(props, terms, consumer, consumer.queue, bucket, inbox, alarms)
 
 
@@ -58,7 +57,7 @@ def _make_bucket(pipeline: Construct, props: PipelineProps) -> PipelineBucket:
     )
 
 
-def _make_alarms(consumer: QueueConsumer, service: str, inbox: PipelineInbox, terms: RetentionTerms) -> PipelineAlarms:
+def _make_alarms(consumer: QueueConsumer, service: str, terms: RetentionTerms) -> PipelineAlarms:
     """Create the alarms, with thresholds that follow from the queue's retention plan."""
     if not consumer.props.get("alarms"):
         return NoAlarms(consumer.scope, "Alarms")
@@ -73,7 +72,6 @@ def _make_alarms(consumer: QueueConsumer, service: str, inbox: PipelineInbox, te
         queue=queue.queue,
         retention=Duration.seconds(plan.source),
         blocking_retention=Duration.seconds(plan.source) if blocks else None,
-        inbox_table=None if isinstance(inbox.table, PostgresStore) else inbox.table,
         max_age=Duration.seconds(consumer.alarm_age(plan.source)),
         retry_for=Duration.seconds(consumer.retries.seconds),
         # The retention plan guarantees this much remaining time, even for a message received as late as possible.

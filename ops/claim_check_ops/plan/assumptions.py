@@ -44,7 +44,7 @@ MOST_CONCURRENCY: Final = 1000
 
 MEMORY_MIB: Final = DEFAULT_MEMORY_MIB
 
-ALARM_METRICS: Final = 33
+ALARM_METRICS: Final = 20
 """The number of metrics that a pipeline's alarms watch."""
 
 RETENTION_DAYS: Final = 39

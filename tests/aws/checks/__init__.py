@@ -6,6 +6,7 @@ These files aren't named ``test_*``, so pytest never runs them.
 """
 
 from tests.aws.checks import (
+    cloudwatch_assumptions,
     dynamodb_assumptions,
     event_assumptions,
     features,
@@ -39,6 +40,7 @@ PHASES = [
         dynamodb_assumptions,
         sqs_assumptions,
         lambda_assumptions,
+        cloudwatch_assumptions,
     ),
     _checks_in(verification),  # alone, because it hides other messages while it searches a dead-letter queue
     _checks_in(upgrade),  # last, because it updates the stack

@@ -163,8 +163,8 @@ def a_wrong_checksum_fires_its_alarm(app):
 
 @needs_aws  # the emulator doesn't turn logs into metrics
 def new_dead_letters_fire_their_alarm(app):
-    """`a_previewed_redrive_accounts_for_each_message` provides the cause. The alarm's metric is an expression."""
-    _wait_for_alarm(app, "NewDeadLettersAlarm")
+    """`a_previewed_redrive_accounts_for_each_message` provides the cause."""
+    _wait_for_alarm(app, "DeadLettersAlarm")
 
 
 def _wait_for_alarm(app, output):

@@ -1,5 +1,6 @@
 """A healthy stack triggers no alarm, however far back CloudWatch looks for missing data."""
 
+import random
 from functools import partial
 
 import pytest
@@ -9,7 +10,7 @@ from claim_check.metrics import Metric
 from tests.support.effort import effort
 from tests.support.paging import apps, causes
 from tests.support.paging.scene import TRAFFIC, Scene
-from tests.support.simulation.modes import MODES, in_both_modes
+from tests.support.simulation.modes import MODES, ONE_MESSAGE, in_both_modes
 
 
 @pytest.fixture
@@ -35,10 +36,45 @@ def test_no_alarm_notification_is_sent_after_a_first_deployment_or_an_idle_weeke
     assert pages(scene) == []
 
 
-def test_new_outbox_triggers_the_lag_alarm_after_one_minute_and_clears_it_after_three(account, deploy):
-    scene = deploy(apps.outbox)
-    account.wait(minutes=15)
-    assert [page[:3] for page in pages(scene)] == [(1, "OutboxLag", "ALARM"), (3, "OutboxLag", "OK")]
+@pytest.mark.parametrize("app, hours", [(apps.outbox, 1), (apps.reconciled, 5)])
+def test_a_new_outbox_or_reconciler_pages_nobody(account, deploy, app, hours):
+    scene = deploy(app)
+    account.wait(hours=hours)
+    assert pages(scene) == []
+
+
+@pytest.mark.parametrize(
+    "app, alarm, minute", [(apps.outbox, "OutboxLag", 33), (apps.ingest, "ReconciliationStopped", 90)]
+)
+def test_a_job_that_never_runs_pages_after_the_wait_for_its_first_data(account, deploy, app, alarm, minute):
+    scene = deploy(app)
+    causes.schedules_are_disabled(scene)
+    account.wait(minutes=minute + 5)
+    assert pages(scene) == [(minute, alarm, "ALARM", True)]
+
+
+@pytest.mark.parametrize("mode", [ONE_MESSAGE])
+def test_days_of_random_traffic_with_occasional_retries_page_nobody(account, deploy):
+    scene = deploy(apps.pipeline)
+    chance = random.Random(0)
+
+    def fail_sometimes(*_):
+        if chance.random() < 0.05:
+            raise chance.choice([Unavailable, TimeoutError])("no response")
+
+    scene.work = fail_sometimes
+    scene.start_traffic("random arrivals")
+    account.wait(days=effort(30, sample=1))
+    assert total(account, Metric.RETRIED) > 0
+    assert pages(scene) == []
+
+
+def test_a_hidden_message_that_sqs_reports_for_an_empty_dlq_pages_nobody(account, deploy):
+    scene = deploy(apps.pipeline)
+    account.wait(minutes=5)
+    scene.pager.put("AWS/SQS", "ApproximateNumberOfMessagesNotVisible", QueueName=scene.shop.dlq.name)
+    account.wait(minutes=5)
+    assert pages(scene) == []
 
 
 def take_minutes(scene, minutes):
@@ -127,9 +163,10 @@ def test_a_redrive_clears_the_dead_letter_alarm_and_raises_no_paging_alarm(accou
         account.cli("dlq redrive --limit 1 --go")
         account.wait(minutes=5)
 
+    account.wait(minutes=20)
     assert total(account, Metric.PROCESSED) == 3
     changes = [change[1:] for change in scene.pager.changes() if change.minute > start]
-    assert changes == [("RedriveRunning", "ALARM", False), ("DeadLetters", "OK", True)]
+    assert changes == [("DeadLetters", "OK", True)]
 
 
 @pytest.mark.parametrize("mode", MODES)

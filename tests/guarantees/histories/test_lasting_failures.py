@@ -129,8 +129,8 @@ def test_a_database_that_is_down_for_50_of_every_120_seconds_pages(account, monk
     scene.use_processes(processes)
     causes.database_is_unstable(scene)
     account.every(seconds, scene.send)
-    account.wait(minutes=12)
-    assert first_page(scene) == (11, "FrequentFailures")
+    account.wait(minutes=30)
+    assert [(page.alarm, page.state) for page in scene.pager.pages()] == [("FrequentFailures", "ALARM")]
 
 
 @pytest.mark.parametrize("mode", [ONE_MESSAGE])
@@ -150,13 +150,13 @@ def test_a_handler_that_turns_failures_into_waits_pages(account, monkeypatch, ap
     scene.work = work
     account.every(10 * 60, scene.send)
     account.wait(minutes=12)
-    assert first_page(scene) == (11, "Unavailable")
+    assert first_page(scene) == (11, "Failing")
 
 
 @pytest.mark.parametrize("mode", [ONE_MESSAGE])
-@pytest.mark.parametrize("error, seconds, alarm", [(Unavailable, 45, "Unavailable"), (KeyError, 295, "LongRetries")])
+@pytest.mark.parametrize("error, seconds, minutes", [(Unavailable, 45, 7), (KeyError, 295, 11)])
 def test_a_dropped_file_that_is_uploaded_again_before_its_message_is_old_still_pages(
-    account, monkeypatch, error, seconds, alarm
+    account, monkeypatch, error, seconds, minutes
 ):
     def work(message, _):
         if message.message_id.startswith("file-"):
@@ -167,8 +167,8 @@ def test_a_dropped_file_that_is_uploaded_again_before_its_message_is_old_still_p
     put = partial(account.aws.s3.put_object, Bucket="drop", Key="in/latest.csv")
     account.every(seconds, lambda: put(Body=str(account.clock.now())))
     account.every(30, scene.send)
-    account.wait(minutes=7)
-    assert alarm in [page.alarm for page in scene.pager.pages()]
+    account.wait(minutes=minutes)
+    assert "Failing" in [page.alarm for page in scene.pager.pages()]
 
 
 @pytest.mark.parametrize("mode", [ONE_MESSAGE])
@@ -194,7 +194,7 @@ def test_retries_that_wait_behind_slow_work_page_within_half_an_hour(
         scene.publish()
         mapping.run()
         mapping.run()
-    assert scene.pager.pages() == [(minute, "Unavailable", "ALARM", True)]
+    assert scene.pager.pages() == [(minute, "Failing", "ALARM", True)]
 
 
 @pytest.mark.parametrize("mode", [ONE_MESSAGE])
@@ -219,11 +219,11 @@ def test_a_wait_is_never_counted_as_a_failure(account, monkeypatch):
         [
             (apps.pipeline, causes.import_is_broken, (2, "FunctionErrors")),
             (apps.pipeline, causes.handler_crashes, (4, "FunctionErrors")),
-            (apps.pipeline, causes.handler_raises, (5, "LongRetries")),
-            (apps.pipeline, causes.condition_fails, (9, "CommitFailed")),
-            (apps.pipeline, causes.database_is_down, (9, "Unavailable")),
-            (apps.pipeline, causes.database_is_throttled, (9, "Unavailable")),
-            (apps.worker, causes.database_is_down, (9, "Unavailable")),
+            (apps.pipeline, causes.handler_raises, (9, "Failing")),
+            (apps.pipeline, causes.condition_fails, (9, "Failing")),
+            (apps.pipeline, causes.database_is_down, (9, "Failing")),
+            (apps.pipeline, causes.database_is_throttled, (9, "Failing")),
+            (apps.worker, causes.database_is_down, (9, "Failing")),
         ]
     ),
 )
@@ -269,7 +269,7 @@ def test_an_object_that_keeps_being_overwritten_pages_although_others_succeed(ac
     account.every(20, lambda: put(Body=str(account.clock.now())))
     scene.start_traffic("one a minute")
     account.wait(minutes=8)
-    assert [page.alarm for page in scene.pager.pages()] == ["Unavailable", "FrequentFailures"]
+    assert [page.alarm for page in scene.pager.pages()] == ["Failing"]
 
 
 @pytest.mark.parametrize(

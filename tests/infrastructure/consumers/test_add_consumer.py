@@ -13,7 +13,7 @@ from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import ClaimCheckPipeline, DomainTable, InvalidSettingsError, PipelineDashboard
 from claim_check_cdk.base.tokens import at_synth
-from claim_check_cdk.monitoring.alarm_set import FUNCTION_ALARMS
+from tests.support.metric_sources import watched
 from tests.support.templates import (
     errors_of,
     findings,
@@ -73,8 +73,8 @@ def test_a_pipeline_with_no_lambda_function_has_alarms_and_a_dashboard_but_no_la
         pipeline.grant_handler_table(DomainTable(stack, "Table").table, ["put"])
     PipelineDashboard(stack, "Dashboard", pipeline=pipeline)
     assert "AWS/Lambda" not in str(resources(Template.from_stack(stack), "AWS::CloudWatch::Dashboard"))
-    assert {"DeadLetters", "QueueAge", "WorkAge"} <= pipeline.alarms.alarms.keys()
-    assert not FUNCTION_ALARMS.keys() & pipeline.alarms.alarms.keys()
+    assert {"DeadLetters", "ConsumerStopped", "WorkAge"} <= pipeline.alarms.alarms.keys()
+    assert "FunctionErrors" not in pipeline.alarms.alarms
 
 
 def test_a_function_with_the_wrong_timeout_is_rejected() -> None:
@@ -120,8 +120,8 @@ def test_adding_a_lambda_alias_as_a_consumer_puts_the_alarms_on_the_underlying_f
     ((name, made),) = resources(template, "AWS::Lambda::Function").items()
     assert made["Environment"]["Variables"]["CLAIM_CHECK_CONSUMER"] == "Scans"
     assert ":live" in str(resources(template, "AWS::Lambda::EventSourceMapping")), "it invokes the alias"
-    errors = {"Dimensions": [{"Name": "FunctionName", "Value": {"Ref": name}}], "MetricName": "Errors"}
-    template.has_resource_properties("AWS::CloudWatch::Alarm", errors)
+    errors = [metric.dimensions for metric in watched(template.to_json()) if metric.name == "Errors"]
+    assert errors == [{"FunctionName": {"Ref": name}}]
 
 
 def test_a_function_cannot_consume_from_two_pipelines() -> None:

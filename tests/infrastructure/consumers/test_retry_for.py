@@ -54,7 +54,7 @@ class Deployed:
     queue: dict[str, Any]
     timeout: int
     variables: dict[str, Any]
-    thresholds: dict[str, float]
+    work_age: str
 
     def create_queue(self, world: Any, url: str, dlq: str) -> None:
         count = self.queue["RedrivePolicy"]["maxReceiveCount"]
@@ -88,9 +88,9 @@ def deployed(minutes: int | None, *, fifo: bool = False, timeout: int = 180, ing
     template = Template.from_stack(stack)
     (queue,) = (one for one in resources(template, "AWS::SQS::Queue").values() if "RedrivePolicy" in one)
     (function,) = (one for one in resources(template, "AWS::Lambda::Function").values() if "Environment" in one)
-    alarms = resources(template, "AWS::CloudWatch::Alarm").values()
-    thresholds = {alarm["MetricName"]: alarm["Threshold"] for alarm in alarms if "MetricName" in alarm}
-    return Deployed(queue, function["Timeout"], function["Environment"]["Variables"], thresholds)
+    alarms = resources(template, "AWS::CloudWatch::Alarm")
+    (work_age,) = (alarm["Metrics"][0]["Expression"] for name, alarm in alarms.items() if "WorkAge" in name)
+    return Deployed(queue, function["Timeout"], function["Environment"]["Variables"], work_age)
 
 
 def effects_after_outage(deployment: Deployed, kind: str, seconds: int, fraction: float) -> list[int]:
@@ -169,7 +169,6 @@ def test_s3_ingest_recovers_from_an_outage_that_lasts_the_whole_retry_period(min
 def test_the_default_needs_no_more_of_a_standard_queue_than_no_retry_period(minutes: int | None, timeout: int) -> None:
     made = deployed(minutes, timeout=timeout)
     assert made.settings()["retry_for_seconds"] == (900 if minutes is None else 0)
-    assert ("FailingForSeconds" in made.thresholds) == (minutes is None)
     assert (made.queue["RedrivePolicy"]["maxReceiveCount"], made.queue["MessageRetentionPeriod"]) == (57, 4 * DAY)
 
 
@@ -239,10 +238,9 @@ def test_a_retention_above_the_default_must_be_passed(
 
 
 @pytest.mark.parametrize("ingest", [False, True])
-def test_alarm_thresholds_follow_retry_for(*, ingest: bool) -> None:
-    short, long = deployed(10, ingest=ingest).thresholds, deployed(12 * 60, ingest=ingest).thresholds
-    assert (short["FailingForSeconds"], short["MessageAgeSeconds"]) == (150, 3600)
-    assert (long["FailingForSeconds"], long["MessageAgeSeconds"]) == (3600, 12 * 3600 + 900)
+def test_the_age_alarm_follows_retry_for(*, ingest: bool) -> None:
+    assert "(age >= 3600)" in deployed(10, ingest=ingest).work_age
+    assert f"(age >= {12 * 3600 + 900})" in deployed(12 * 60, ingest=ingest).work_age
 
 
 def test_sqs_dead_letters_a_message_before_it_expires_even_if_the_function_cannot_start() -> None:

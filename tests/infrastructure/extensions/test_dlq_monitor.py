@@ -341,31 +341,30 @@ def test_a_retention_too_short_for_the_archive_fails_synthesis_and_shows_the_cal
 
 
 def test_the_alarm_for_unarchived_dead_letters_fires_a_day_before_sqs_would_delete_them(sample: Sample) -> None:
-    alarms = {one["MetricName"]: one for one in resources(sample.template, "AWS::CloudWatch::Alarm").values()}
-    behind = alarms["OldestDeadLetterSeconds"]
-    assert (behind["Threshold"], behind["TreatMissingData"]) == (13 * DAY, "notBreaching")
+    alarms = resources(sample.template, "AWS::CloudWatch::Alarm")
+    (behind,) = (alarm for name, alarm in alarms.items() if "ArchiveFailed" in name)
+    assert (
+        behind["Metrics"][0]["Expression"] == f"(failed > 0) * (oldest >= {12 * DAY + 3600}) + (oldest >= {13 * DAY})"
+    )
     assert sorted(sample.monitor.alarms) == [
-        "ArchiveBehind",
         "ArchiveFailed",
         "ArchiveNotRunning",
-        "DeadLetterFunctionErrors",
-        "DeadLetterFunctionThrottles",
         "DeadLetterRetention",
+        "JobFailing",
         "StuckWork",
-        "UndeliveredRuns",
     ]
 
 
 def test_the_retention_alarm_fires_three_days_before_a_redrive_becomes_impossible(sample: Sample) -> None:
     """A redrive needs the retention of queue and dead-letter queue."""
-    alarms = {one["MetricName"]: one for one in resources(sample.template, "AWS::CloudWatch::Alarm").values()}
+    alarms = {one.get("MetricName"): one for one in resources(sample.template, "AWS::CloudWatch::Alarm").values()}
     assert alarms["DeadLetterRetentionLeftDays"]["Threshold"] == 4 + 14 + 3
 
 
 def test_an_alarm_fires_if_the_archiver_has_not_finished_polling_the_dlq_for_three_hours(sample: Sample) -> None:
     """Each run ends with an empty receive. A queue that was just made has no data for the periods before."""
     alarms = resources(sample.template, "AWS::CloudWatch::Alarm").values()
-    (silent,) = [one for one in alarms if one["MetricName"] == "NumberOfEmptyReceives"]
+    (silent,) = [one for one in alarms if one.get("MetricName") == "NumberOfEmptyReceives"]
     assert (silent["ComparisonOperator"], silent["Threshold"]) == ("LessThanOrEqualToThreshold", 0)
     assert (silent["DatapointsToAlarm"], silent["EvaluationPeriods"], silent["Period"]) == (3, 3, 3600)
     assert silent["TreatMissingData"] == "notBreaching"

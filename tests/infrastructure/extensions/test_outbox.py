@@ -274,7 +274,7 @@ def test_synthesis_fails_if_payloads_expire_too_soon_for_the_outbox() -> None:
 
 def test_lag_and_failed_rows_have_alarms(sample: Sample) -> None:
     alarms = {
-        one["MetricName"]: one
+        one.get("MetricName"): one
         for name, one in resources(sample.template, "AWS::CloudWatch::Alarm").items()
         if name.startswith("Outbox")
     }
@@ -296,21 +296,12 @@ def test_alarm_periods_follow_a_longer_sweep_interval() -> None:
     stack = make_stack()
     Outbox(stack, "Outbox", destinations={"it": make_pipeline(stack)}, sweep_every=cdk.Duration.minutes(10))
     alarms = resources(Template.from_stack(stack), "AWS::CloudWatch::Alarm").values()
-    periods = {one["MetricName"]: one["Period"] for one in alarms if one["Namespace"] == METRIC_NAMESPACE}
+    periods = {one["MetricName"]: one["Period"] for one in alarms if one.get("Namespace") == METRIC_NAMESPACE}
     assert (periods[Metric.OUTBOX_LAG], periods[Metric.OUTBOX_FAILED]) == (600, 600)
 
 
 def test_the_outbox_creates_the_expected_alarms(sample: Sample) -> None:
-    assert set(sample.outbox.alarms) == {
-        "OutboxLag",
-        "OutboxFailed",
-        "OutboxStreamAge",
-        "UndeliveredRuns",
-        "RelayFunctionErrors",
-        "RelayFunctionThrottles",
-        "SweepFunctionErrors",
-        "SweepFunctionThrottles",
-    }
+    assert set(sample.outbox.alarms) == {"OutboxLag", "OutboxFailed", "JobFailing"}
 
 
 # --- Alone, elsewhere, with keys ------------------------------------------------------------------------------------

@@ -121,14 +121,3 @@ def test_a_producer_whose_log_level_drops_metrics_gets_a_warning() -> None:
     function("Reader", lambda_.ApplicationLogLevel.WARN, environment=pipeline.state_environment())
     (warning,) = warnings_of(stack, "log-level")
     assert "'Stack/Quiet/Resource': ApplicationLogLevel = WARN" in warning
-
-
-def test_inbox_throttles_include_the_index() -> None:
-    stack = make_stack()
-    ClaimCheckPipeline(stack, "Pipeline")
-    alarms = resources(Template.from_stack(stack), "AWS::CloudWatch::Alarm")
-    (alarm,) = [alarm for name, alarm in alarms.items() if "InboxThrottles" in name]
-    metrics = [one["MetricStat"]["Metric"] for one in alarm["Metrics"] if "MetricStat" in one]
-    dimensions = [{one["Name"]: one["Value"] for one in metric["Dimensions"]} for metric in metrics]
-    assert [named.get("GlobalSecondaryIndexName") for named in dimensions] == [None, "open"]
-    assert {metric["MetricName"] for metric in metrics} == {"WriteThrottleEvents"}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 import pytest
@@ -28,7 +27,7 @@ def window_of_frequent_failures(build: Any) -> tuple[int, int]:
 
 
 @pytest.mark.parametrize("app, is_imported", [(apps.pipeline, False), (apps.pipeline, True), (apps.ingest, False)])
-@pytest.mark.parametrize("minutes, window", [(14, (2, 70)), (15, (6, 15))])
+@pytest.mark.parametrize("minutes, window", [(14, (2, 70)), (15, (5, 12))])
 def test_every_failure_counts_if_the_retention_is_under_15_minutes(
     app: Any, is_imported: bool, minutes: int, window: tuple[int, int]
 ) -> None:
@@ -38,17 +37,3 @@ def test_every_failure_counts_if_the_retention_is_under_15_minutes(
         app(stack, queue=queue, timeout=Duration.minutes(1), retry_for=Duration.seconds(0))
 
     assert window_of_frequent_failures(build) == window
-
-
-@pytest.mark.parametrize(
-    "minutes, threshold, text",
-    [
-        (4, 60, "failing for 1 min or more. It is retried for 4 min"),
-        (40, 600, "failing for 10 min or more. It is retried for 40 min"),
-    ],
-)
-def test_long_retries_pages_before_the_retries_end(minutes: int, threshold: int, text: str) -> None:
-    resources = resources_of(lambda stack: apps.pipeline(stack, retry_for=Duration.minutes(minutes)))
-    (alarm,) = [resource["Properties"] for name, resource in resources.items() if "LongRetries" in name]
-    assert alarm["Threshold"] == threshold
-    assert text in json.dumps(alarm["AlarmDescription"])

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any
 
 import aws_cdk as cdk
 import pytest
-from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_sns as sns
+from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Template
+from aws_cdk.aws_cloudwatch_actions import SnsAction
 
-from claim_check.errors import ERROR_CODES, ErrorCode, LostLease
-from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
+from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.spec.backoff import Backoff
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue, PipelineAlarms, S3Ingest
 from claim_check_cdk.monitoring.alarm_set import RUNBOOK_CONTEXT
-from claim_check_cdk.monitoring.pipeline_alarms import ALARMED_CODES
-from tests.support.metric_sources import emits, watched
+from tests.support.metric_sources import emits, of_alarm, watched
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
@@ -28,25 +27,6 @@ from tests.support.templates import (
     resources,
 )
 
-UNALARMED_CODES: Final = {
-    ErrorCode.PAYLOAD_TOO_LARGE: "Affects one message, which is dead-lettered: see DeadLetters.",
-    ErrorCode.INVALID_PAYLOAD: "Affects one message, which is dead-lettered: see DeadLetters.",
-    ErrorCode.UNSUPPORTED_CONTENT_TYPE: "Affects one message, which is dead-lettered: see DeadLetters.",
-    ErrorCode.UNVERIFIED_PAYLOAD: "Affects one message of a foreign client, which is dead-lettered: see DeadLetters.",
-    ErrorCode.INVALID_NOTIFICATION: "Affects one message of an ingest, which is dead-lettered: see IngestDeadLetters.",
-    ErrorCode.ALREADY_STAGED: "Informs the caller of an outbox that its work was committed before.",
-    ErrorCode.OUTBOX_FULL: "Asks the caller of an outbox to wait: see OutboxLag.",
-    ErrorCode.HANDLER_FAILED: "Is retried, and dead-lettered if it keeps failing: see DeadLetters, or GroupBlocked on "
-    "a queue that blocks.",
-    ErrorCode.ENDPOINT_FAILED: "Affects one endpoint of webhooks. Its events are retried, then dead-lettered: see "
-    "DeadLetters.",
-    ErrorCode.ENDPOINT_PAUSED: "Affects one endpoint of webhooks, whose events wait: see WorkAge.",
-    ErrorCode.ENDPOINT_REFUSED: "Affects one event for one endpoint, which is dead-lettered: see DeadLetters.",
-    ErrorCode.DEADLINE_EXCEEDED: "Is retried, and dead-lettered if it keeps failing: see DeadLetters.",
-    "LostLease": "Another worker took over the message, as intended.",
-}
-"""Why each other code has no alarm."""
-
 
 class Sample:
     """Alarms with a topic, and alarms of a queue that blocks."""
@@ -55,9 +35,6 @@ class Sample:
         self.stack = make_stack()
         function = make_function(self.stack)
         self.queue = MessageQueue(self.stack, "Queue")
-        self.table = dynamodb.Table(
-            self.stack, "Inbox", partition_key=dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
-        )
         self.topic = sns.Topic(self.stack, "Topic", enforce_ssl=True)
         self.alarms = PipelineAlarms(
             self.stack,
@@ -66,7 +43,6 @@ class Sample:
             function=function,
             dead_letter_queue=self.queue.dead_letter_queue,
             queue=self.queue.queue,
-            inbox_table=self.table,
             topic=self.topic,
         )
         self.blocking_queue = MessageQueue(
@@ -106,83 +82,39 @@ def sample() -> Sample:
 
 
 def test_each_configuration_creates_the_expected_alarms(sample: Sample) -> None:
-    assert list(sample.alarms.alarms) == [
-        "DeadLetters",
-        "NewDeadLetters",
-        "DeadLettersExpiring",
-        "WorkAge",
-        "AccessDenied",
-        "MissingPayload",
-        "ChecksumMismatch",
-        "ClaimMismatch",
-        "UntrustedReference",
-        "Conflict",
-        "InvalidEnvelope",
-        "UnsupportedVersion",
-        "Stale",
-        "HandlerCrashed",
-        "CommitFailed",
-        "Unavailable",
-        "PayloadRetention",
-        "RedriveRunning",
-        "FrequentFailures",
-        "InFlight",
-        "ConsumerStopped",
-        "QueueAge",
-        "InboxThrottles",
-        "FunctionErrors",
-        "FunctionThrottles",
-    ]
-    without = sample.alarms.alarms.keys() - {*OF_DLQ, "InboxThrottles"}
-    assert sample.blocking.alarms.keys() == {"GroupBlocked", "HalfOfRetention"} | without
-    assert len(sample.bare.alarms) == len(sample.alarms.alarms) - len({*OF_DLQ, *PARTS})
+    always = {"Failing", "FrequentFailures", "FunctionErrors", "PayloadRetention", "Tampering", "WorkAge"}
+    of_dlq = {"DeadLetters", "NewDeadLetters", "DeadLettersExpiring"}
+    assert sample.alarms.alarms.keys() == always | of_dlq | {"ConsumerStopped"}
+    assert sample.blocking.alarms.keys() == always | {"ConsumerStopped", "GroupBlocked", "HalfOfRetention"}
+    assert sample.bare.alarms.keys() == always
 
 
-OF_DLQ: Final = ("DeadLetters", "NewDeadLetters", "DeadLettersExpiring")
-PARTS: Final = ("InFlight", "ConsumerStopped", "QueueAge", "InboxThrottles")
+def test_a_default_pipeline_has_ten_alarms() -> None:
+    pipeline = ClaimCheckPipeline(make_stack(), "Pipeline", handler=HANDLER, handler_package=PACKAGE)
+    assert len(pipeline.alarms.alarms) == 10
 
 
-def test_every_error_code_has_an_alarm_or_a_documented_exemption() -> None:
-    """Codes without an alarm name the alarm that covers them."""
-    codes = ERROR_CODES | {LostLease.code}
-    assert ALARMED_CODES.keys() | UNALARMED_CODES.keys() == codes
-    assert not ALARMED_CODES.keys() & UNALARMED_CODES.keys()
-    assert all(reason.endswith(".") for reason in UNALARMED_CODES.values())
+def condition(alarm: dict[str, Any]) -> tuple[str, int, int]:
+    """An alarm's metric or expression, and in how many of how many minutes it must be at least 1."""
+    assert (alarm["ComparisonOperator"], alarm["Threshold"]) == ("GreaterThanOrEqualToThreshold", 1)
+    assert {metric.period for metric in of_alarm("", alarm)} == {60}
+    metric = alarm.get("MetricName") or alarm["Metrics"][0]["Expression"]
+    return metric, alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"]
 
 
 @pytest.mark.parametrize(
-    "alarm_id, metric, statistic, threshold, datapoints, periods",
+    "alarm_id, expected",
     [
-        ("DeadLetters", "ApproximateNumberOfMessagesVisible", "Maximum", 1, 2, 3),
-        ("WorkAge", "MessageAgeSeconds", "Maximum", 3600, 3, 60),
-        ("FunctionErrors", "Errors", "Sum", 1, 2, 70),
-        ("FunctionThrottles", "Throttles", "Sum", 1, 3, 60),
-        ("AccessDenied", "AccessDenied", "Sum", 1, 1, 65),
-        ("MissingPayload", "MissingPayload", "Sum", 1, 1, 65),
-        ("ChecksumMismatch", "ChecksumMismatch", "Sum", 1, 1, 65),
-        ("ClaimMismatch", "ClaimMismatch", "Sum", 1, 1, 65),
-        ("UntrustedReference", "UntrustedReference", "Sum", 1, 1, 65),
-        ("Conflict", "Conflict", "Sum", 1, 1, 65),
-        ("InvalidEnvelope", "InvalidEnvelope", "Sum", 1, 1, 65),
-        ("UnsupportedVersion", "UnsupportedVersion", "Sum", 1, 1, 65),
-        ("Stale", "Stale", "Sum", 1, 1, 65),
-        ("HandlerCrashed", "HandlerCrashed", "Sum", 1, 1, 65),
-        ("CommitFailed", "LastingCommitFailed", "Sum", 1, 2, 70),
-        ("Unavailable", "LastingUnavailable", "Sum", 1, 2, 70),
-        ("RedriveRunning", "Redriven", "Sum", 1, 1, 15),
-        ("InFlight", "ApproximateNumberOfMessagesNotVisible", "Maximum", 96_000, 3, 5),
-        ("QueueAge", "ApproximateAgeOfOldestMessage", "Maximum", 5400, 3, 5),
+        # Not the hidden or the sent messages: cdklabs/cdk-monitoring-constructs#109, and cdklabs/construct-hub#1779
+        ("DeadLetters", ("ApproximateNumberOfMessagesVisible", 1, 20)),
+        ("Failing", ("Failing", 2, 70)),
+        ("FunctionErrors", ("errors + throttles", 2, 70)),
+        ("Tampering", ("Tampering", 1, 65)),
+        ("WorkAge", ("(age >= 3600) + (oldest >= 5400) + (hidden >= 96000)", 3, 60)),
     ],
 )
-def test_each_alarm_has_the_expected_metric_threshold_and_window(
-    sample: Sample, *, alarm_id: str, metric: str, statistic: str, threshold: int, datapoints: int, periods: int
-) -> None:
-    alarm = sample.alarm(alarm_id)
-    assert alarm["MetricName"] == metric
-    assert alarm["Statistic"] == statistic
-    assert alarm["Threshold"] == threshold
-    assert alarm["ComparisonOperator"] == "GreaterThanOrEqualToThreshold"
-    assert (alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"], alarm["Period"]) == (datapoints, periods, 60)
+def test_each_alarm_has_the_expected_condition(sample: Sample, alarm_id: str, expected: tuple[str, int, int]) -> None:
+    assert condition(sample.alarm(alarm_id)) == expected
 
 
 def test_the_payload_retention_threshold_defaults_to_the_dlq_retention(sample: Sample) -> None:
@@ -199,55 +131,26 @@ def test_the_payload_retention_threshold_defaults_to_the_dlq_retention(sample: S
     assert sample.alarm("PayloadRetention", sample.bare)["Threshold"] == 2.5
 
 
-HALF_OF_RETENTION: Final = 5 * 86_400 // 2
-
-
-@pytest.mark.parametrize(
-    "alarm_id, namespace, metric, statistic, threshold, datapoints, periods",
-    [
-        ("GroupBlocked", METRIC_NAMESPACE, "GroupBlocked", "Sum", 1, 1, 30),
-        ("HalfOfRetention", METRIC_NAMESPACE, "MessageAgeSeconds", "Maximum", HALF_OF_RETENTION, 1, 30),
-        ("QueueAge", "AWS/SQS", "ApproximateAgeOfOldestMessage", "Maximum", HALF_OF_RETENTION, 3, 5),
-    ],
-)
-def test_blocking_queue_alarms_have_the_expected_metric_threshold_and_window(
-    sample: Sample,
-    *,
-    alarm_id: str,
-    namespace: str,
-    metric: str,
-    statistic: str,
-    threshold: int,
-    datapoints: int,
-    periods: int,
-) -> None:
-    alarm = sample.alarm(alarm_id, sample.blocking)
-    assert (alarm["Namespace"], alarm["MetricName"], alarm["Statistic"]) == (namespace, metric, statistic)
-    assert alarm["Threshold"] == threshold
-    assert alarm["ComparisonOperator"] == "GreaterThanOrEqualToThreshold"
-    assert (alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"], alarm["Period"]) == (datapoints, periods, 60)
+def test_blocking_queue_alarms_have_the_expected_conditions(sample: Sample) -> None:
+    assert condition(sample.alarm("GroupBlocked", sample.blocking)) == ("GroupBlocked", 1, 30)
+    half = 5 * 86_400 // 2
+    expected = (f"(age >= {half}) + (oldest >= {half})", 1, 30)
+    assert condition(sample.alarm("HalfOfRetention", sample.blocking)) == expected
 
 
 def test_blocked_group_alarm_windows_are_longer_than_the_longest_backoff(sample: Sample) -> None:
     for alarm_id in ("GroupBlocked", "HalfOfRetention"):
         alarm = sample.alarm(alarm_id, sample.blocking)
-        assert alarm["EvaluationPeriods"] * alarm["Period"] > Backoff().cap + alarm["Period"]
+        assert (alarm["EvaluationPeriods"] - 1) * 60 > Backoff().cap
 
 
 def test_blocking_queue_alarms_explain_the_risk_of_expiry_and_the_fix(sample: Sample) -> None:
     texts = {name: sample.alarm(name, sample.blocking)["AlarmDescription"] for name in sample.blocking.alarms}
     assert "other groups continue" in texts["GroupBlocked"]
     assert "fix the cause" in texts["GroupBlocked"]
-    for name in ("HalfOfRetention", "QueueAge"):
-        assert "half of the queue's retention of 5 d" in texts[name]
-        assert "a message that expires is lost" in texts[name]
-        assert "lengthen the retention of the queue" in texts[name]
-    assert "event source mapping" in texts["QueueAge"]
-
-
-def test_the_queue_age_alarm_of_a_fifo_pipeline_watches_the_source_queue(sample: Sample) -> None:
-    name = sample.stack.resolve(sample.blocking_queue.queue.queue_name)
-    assert sample.alarm("QueueAge", sample.blocking)["Dimensions"] == [{"Name": "QueueName", "Value": name}]
+    assert "half of the queue's retention of 5 d" in texts["HalfOfRetention"]
+    assert "a message that expires is lost" in texts["HalfOfRetention"]
+    assert "lengthen the retention of the queue" in texts["HalfOfRetention"]
 
 
 def test_no_alarm_flaps_or_treats_missing_data_as_breaching(sample: Sample) -> None:
@@ -263,12 +166,39 @@ def test_the_dlq_alarm_watches_the_dlq(sample: Sample) -> None:
     assert dimension == {"Name": "QueueName", "Value": sample.stack.resolve(dead_letters.queue_name)}
 
 
-def test_the_work_age_alarm_uses_the_consumers_metric(sample: Sample) -> None:
-    for alarms, service, threshold in ((sample.alarms, "documents", 3600), (sample.blocking, "orders", 172_800)):
-        alarm = sample.alarm("WorkAge", alarms)
-        assert alarm["Namespace"] == METRIC_NAMESPACE
-        assert alarm["Dimensions"] == [{"Name": METRIC_DIMENSION, "Value": service}]
-        assert alarm["Threshold"] == threshold
+def test_the_work_age_alarm_watches_the_consumer_and_its_source_queue(sample: Sample) -> None:
+    of_queue = {"QueueName": sample.stack.resolve(sample.queue.queue.queue_name)}
+    dimensions = [metric.dimensions for metric in of_alarm("", sample.alarm("WorkAge"))]
+    assert dimensions == [{METRIC_DIMENSION: "documents"}, of_queue, of_queue]
+
+
+def test_the_work_age_alarm_leaves_out_the_metrics_of_another_accounts_queue() -> None:
+    stack = cdk.Stack(cdk.App(), "Stack", env=cdk.Environment(account="111122223333", region="us-east-1"))
+    queue = sqs.Queue.from_queue_arn(stack, "Queue", "arn:aws:sqs:us-east-1:444455556666:orders")
+    PipelineAlarms(stack, "Alarms", service="s", queue=queue, dead_letter_queue=None)
+    found = resources(Template.from_stack(stack), "AWS::CloudWatch::Alarm")
+    assert [condition(alarm)[0] for name, alarm in found.items() if "WorkAge" in name] == ["(age >= 3600)"]
+
+
+def test_ten_queues_of_undelivered_events_share_an_alarm_that_keeps_its_actions() -> None:
+    stack = make_stack()
+    alarms = PipelineAlarms(stack, "Alarms", service="s", dead_letter_queue=None)
+    names = [f"undelivered-{number}" for number in range(12)]
+    for name in names:
+        alarms.add_undelivered(
+            sqs.Queue.from_queue_arn(stack, name, f"arn:aws:sqs:us-east-1:111122223333:{name}"), name
+        )
+        if name == names[0]:
+            alarms.alarms["UndeliveredEvents"].add_alarm_action(SnsAction(sns.Topic(stack, "Own")))
+
+    found = resources(Template.from_stack(stack), "AWS::CloudWatch::Alarm")
+    first, second = (alarm for name, alarm in found.items() if "UndeliveredEvents" in name)
+    assert first["AlarmActions"]
+    for alarm, expected in ((first, names[:10]), (second, names[10:])):
+        assert [metric.dimensions["QueueName"] for metric in of_alarm("", alarm)] == expected
+        total, *operands = alarm["Metrics"]
+        assert total["Expression"] == " + ".join(operand["Id"] for operand in operands)
+        assert [operand["Label"] for operand in operands] == expected
 
 
 def test_every_alarm_uses_a_known_metric_with_the_correct_dimensions(sample: Sample) -> None:
@@ -284,7 +214,7 @@ def test_every_alarm_description_names_its_service_and_fits_the_length_limit(sam
 
 def test_every_alarm_links_its_section_of_the_runbook(sample: Sample) -> None:
     for alarm_id in sample.alarms.alarms:
-        link = f" Runbook: docs/runbook.md#alarm-{alarm_id.lower()}"
+        link = f" docs/runbook.md#alarm-{alarm_id.lower()}"
         assert sample.alarm(alarm_id)["AlarmDescription"].endswith(link)
 
 
@@ -298,23 +228,10 @@ def test_the_runbook_link_can_be_a_url_from_the_context() -> None:
 
 def test_the_topic_is_notified_on_alarm_and_on_ok(sample: Sample) -> None:
     topic = [sample.stack.resolve(sample.topic.topic_arn)]
-    for alarm_id in sample.alarms.alarms.keys() - {"RedriveRunning"}:
+    for alarm_id in sample.alarms.alarms:
         alarm = sample.alarm(alarm_id)
         assert (alarm["AlarmActions"], alarm["OKActions"]) == (topic, topic)
     assert "AlarmActions" not in sample.alarm("WorkAge", sample.blocking)
-
-
-def test_the_alarm_for_a_redrive_in_progress_sends_no_notifications(sample: Sample) -> None:
-    assert not {"AlarmActions", "OKActions"} & sample.alarm("RedriveRunning").keys()
-
-
-# Regression test for cdklabs/cdk-monitoring-constructs#109, cdklabs/construct-hub#1779, and getlift/lift#337.
-def test_the_dlq_alarm_counts_visible_messages_in_two_of_three_periods(sample: Sample) -> None:
-    """Sent does not count what SQS moves, NotVisible counts who only looks, and an idle queue sends nothing."""
-    alarm = sample.alarm("DeadLetters")
-    assert (alarm["MetricName"], alarm["Statistic"]) == ("ApproximateNumberOfMessagesVisible", "Maximum")
-    assert (alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"]) == (2, 3)
-    assert alarm["TreatMissingData"] == "notBreaching"
 
 
 def test_default_alarms_use_no_composite_alarms(sample: Sample) -> None:
@@ -348,5 +265,6 @@ def test_the_alarms_of_an_alias_watch_its_function() -> None:
     stack = new_stack()
     alias = make_function(stack).add_alias("live")
     alarms = PipelineAlarms(stack, "Alarms", service="orders", function=alias, dead_letter_queue=None)
-    (dimension,) = stack.resolve(alarms.alarms["FunctionErrors"].node.default_child.dimensions)
-    assert dimension["value"] == {"Fn::Select": [0, {"Fn::Split": [":", stack.resolve(alias.function_name)]}]}
+    queries = stack.resolve(alarms.alarms["FunctionErrors"].node.default_child.metrics)
+    names = [query["metricStat"]["metric"]["dimensions"][0]["value"] for query in queries[1:]]
+    assert names == [{"Fn::Select": [0, {"Fn::Split": [":", stack.resolve(alias.function_name)]}]}] * 2

@@ -10,8 +10,9 @@ import pytest
 from aws_cdk import aws_cloudwatch as cloudwatch
 from aws_cdk.assertions import Template
 
-from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, ProducerFunction, UploadApi
-from tests.support.metric_sources import emits, services, watched
+from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, PipelineAlarms, ProducerFunction, UploadApi
+from claim_check_cdk.monitoring.pipeline_alarms import add_publisher_alarms
+from tests.support.metric_sources import emits, of_alarm, watched
 from tests.support.templates import make_stack, resources
 
 
@@ -45,37 +46,33 @@ def sample() -> Sample:
 
 
 def test_producer_and_upload_api_create_the_expected_alarms(sample: Sample) -> None:
-    assert list(sample.producer.alarms) == [
-        "PublishFailed",
-        "FunctionErrors",
-        "FunctionThrottles",
-        "UndeliveredRequests",
-    ]
-    assert list(sample.uploads.alarms) == ["ApiErrors", "PublishFailed", "FunctionErrors", "FunctionThrottles"]
+    assert list(sample.producer.alarms) == ["PublishFailed", "UndeliveredRequests"]
+    assert list(sample.uploads.alarms) == ["PublishFailed"]
 
 
-def test_the_publish_failed_alarm_watches_the_publishers_service(sample: Sample) -> None:
-    for publisher, service in ((sample.producer, "Stack/scans-producer"), (sample.uploads, "Stack/scans-uploads")):
-        assert publisher.service == service
-        alarm = sample.alarms(publisher.alarms)["PublishFailed"]
-        assert (alarm["Namespace"], alarm["MetricName"]) == ("ClaimCheck", "PublishFailed")
-        assert alarm["Dimensions"] == [{"Name": "service", "Value": service}]
-        assert (alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"]) == (2, 130)
-        assert service in services(sample.template.to_json())
-
-
-def test_the_api_errors_alarm_watches_5xx_responses(sample: Sample) -> None:
-    alarm = sample.alarms(sample.uploads.alarms)["ApiErrors"]
+def test_the_upload_apis_alarm_watches_5xx_responses(sample: Sample) -> None:
+    alarm = sample.alarms(sample.uploads.alarms)["PublishFailed"]
     assert (alarm["Namespace"], alarm["MetricName"], alarm["Statistic"]) == ("AWS/ApiGateway", "5xx", "Sum")
     assert {one["Name"] for one in alarm["Dimensions"]} == {"ApiId", "Stage"}
     assert (alarm["Threshold"], alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"]) == (1, 2, 130)
 
 
-def test_one_invalid_event_does_not_trigger_the_producers_errors_alarm(sample: Sample) -> None:
+def test_one_invalid_event_does_not_trigger_the_producers_alarm(sample: Sample) -> None:
     """An invalid event fails the invocation too, so the alarm needs two breaching minutes."""
-    alarm = sample.alarms(sample.producer.alarms)["FunctionErrors"]
+    alarm = sample.alarms(sample.producer.alarms)["PublishFailed"]
+    assert [metric.name for metric in of_alarm("", alarm)] == ["Errors", "Throttles"]
     assert (alarm["Threshold"], alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"]) == (1, 2, 130)
-    assert "invalid events" in alarm["AlarmDescription"]
+    assert "invalid events" in str(alarm["AlarmDescription"])
+
+
+def test_each_distinct_name_of_a_pipelines_producers_is_watched() -> None:
+    stack = make_stack()
+    alarms = PipelineAlarms(stack, "Alarms", service="scans", dead_letter_queue=None)
+    for service in ("scans-producer", "topic-producer", "scans-producer"):
+        add_publisher_alarms(alarms, service)
+    metrics = [one for one in watched(Template.from_stack(stack).to_json()) if one.name == "PublishFailed"]
+    assert [one.dimensions["service"] for one in metrics] == ["scans-producer", "topic-producer"]
+    assert alarms.alarms.keys() >= {"PublishFailed", "PublishFailed2"}
 
 
 def test_alarms_notify_an_sns_topic_only_when_a_topic_is_given(sample: Sample) -> None:

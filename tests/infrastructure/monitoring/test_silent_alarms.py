@@ -43,7 +43,7 @@ def attached(stack, pipeline):
 def silent(stack):
     alarms = resources(Template.from_stack(stack), "AWS::CloudWatch::Alarm")
     assert alarms
-    return [name for name, alarm in alarms.items() if alarm["ActionsEnabled"] and not alarm.get("AlarmActions")]
+    return [name for name, alarm in alarms.items() if not alarm.get("AlarmActions")]
 
 
 def test_each_construct_without_a_topic_is_an_error_that_can_be_acknowledged():

@@ -201,10 +201,11 @@ def test_every_pipeline_has_alarms_for_dead_letters_backlog_throttling_and_reten
         (sample.full, "ocr", 300),
         (sample.second, "Second", 900),
     ):
-        assert {"DeadLetters", "InFlight", "InboxThrottles", "PayloadRetention"} <= pipeline.alarms.alarms.keys()
+        assert {"DeadLetters", "ConsumerStopped", "PayloadRetention"} <= pipeline.alarms.alarms.keys()
         alarm = sample.properties(pipeline.alarms.alarms["WorkAge"])
-        assert alarm["Dimensions"] == [{"Name": "service", "Value": f"Stack/{service}"}]
-        assert alarm["Threshold"] == age
+        expression, of_consumer, *_ = alarm["Metrics"]
+        assert of_consumer["MetricStat"]["Metric"]["Dimensions"] == [{"Name": "service", "Value": f"Stack/{service}"}]
+        assert expression["Expression"].startswith(f"(age >= {age})")
 
 
 def test_memory_and_storage_are_computed_from_the_payload_settings(sample: Sample) -> None:

@@ -113,8 +113,8 @@ def test_only_a_blocking_pipeline_has_alarms_for_blocked_groups_and_expiry(sampl
 
 def test_expiry_alarms_fire_at_half_of_the_queues_retention(sample: Sample) -> None:
     for pipeline, days in ((sample.block, 6), (sample.given, 2)):
-        for alarm_id in ("HalfOfRetention", "QueueAge"):
-            assert sample.properties(pipeline.alarms.alarms[alarm_id])["Threshold"] == days * 86_400 / 2
+        expression = sample.properties(pipeline.alarms.alarms["HalfOfRetention"])["Metrics"][0]["Expression"]
+        assert expression == f"(age >= {days * 43_200}) + (oldest >= {days * 43_200})"
 
 
 def test_the_consumer_environment_includes_the_visibility_timeout(sample: Sample) -> None:

@@ -90,7 +90,7 @@ def test_prefixes_in_one_bucket_share_a_rule_and_the_consumer_reads_only_those_p
     assert [group["tenant_by_prefix"] for group in entry["groups"]] == [{"acme/": "acme"}, {"globex/": "globex"}]
     configured = only(template, "Custom::S3BucketNotifications")
     assert (configured["Managed"], configured["NotificationConfiguration"]) == (False, {"EventBridgeConfiguration": {}})
-    assert any("LoadFromDropsUndeliveredEvents" in name for name in resources(template, "AWS::CloudWatch::Alarm"))
+    assert any("AlarmsUndeliveredEvents" in name for name in resources(template, "AWS::CloudWatch::Alarm"))
 
 
 @pytest.mark.parametrize("kind", ["new", "imported", "in another stack"])

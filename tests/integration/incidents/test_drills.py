@@ -229,7 +229,7 @@ def test_the_runbook_stops_a_handler_that_triggers_itself(shop: Shop) -> None:
     url = shop.variables("orders")["CLAIM_CHECK_QUEUE_URL"]
     wait_until(lambda: max(shop.aws.hidden_until(url).values()) <= time.time(), what="the last invocation")
     shop.deploy("handle")
-    follow(shop, "Alarm QueueAge", "Fix", UUID=shop.mapping("orders"))
+    follow(shop, "Alarm ConsumerStopped", "Fix", UUID=shop.mapping("orders"))
     shop.settle()
     assert list(shop.applied().values()) == [1]
 

@@ -34,6 +34,12 @@ def handler_finds_another_claim(scene):
     handler_raises(scene, errors.ClaimMismatch)
 
 
+def handler_rejects_after_an_idle_night(scene):
+    """SQS has then stopped reporting the DLQ's metrics."""
+    scene.account.wait(hours=7)
+    handler_rejects(scene)
+
+
 def handler_raises_after_an_old_dead_letter(scene):
     handler_rejects(scene)
     scene.send()
@@ -78,7 +84,25 @@ def consumer_stops_long_before(scene):
     scene.account.wait(hours=7)
 
 
+def has_worked_before(scene):
+    """Give the consumer its first metrics, and let them pass."""
+    scene.send()
+    scene.account.wait(minutes=1)
+
+
+def consumer_stops_after_working(scene):
+    has_worked_before(scene)
+    consumer_stops(scene)
+
+
 def function_is_throttled(scene):
+    has_worked_before(scene)
+    function_is_throttled_from_the_start(scene)
+
+
+def function_is_throttled_from_the_start(scene):
+    """Assumes that Lambda reports no ``Errors`` for a throttled request, not even zero."""
+
     def throttle(_event):
         scene.pager.put("AWS/Lambda", "Throttles", FunctionName=scene.consumer.name)
         return Invocation(at=scene.account.clock.now(), function=scene.consumer.name, error=RuntimeError("throttled"))
@@ -128,11 +152,8 @@ def database_is_unstable(scene):
 
 
 def database_is_throttled(scene):
-    def throttle(_service, operation, request):
+    def throttle(_service, operation, _request):
         if operation in {"PutItem", "UpdateItem", "TransactWriteItems"}:
-            writes = [write for item in request.get("TransactItems", ()) for write in item.values()]
-            for write in writes or [request]:
-                scene.pager.put("AWS/DynamoDB", "WriteThrottleEvents", TableName=write["TableName"])
             raise ClientError({"Error": {"Code": "ThrottlingException"}}, operation)
 
     scene.account.before_call.append(throttle)
@@ -270,6 +291,12 @@ def queue_policy_denies_rules(scene):
         target["Arn"] = target["DeadLetterConfig"]["Arn"]
 
 
+def queue_policy_denies_the_bucket(scene):
+    """The last of the pipeline's routes fails, and the others have never been used."""
+    queue_policy_denies_rules(scene)
+    scene.send = partial(scene.account.aws.s3.put_object, Bucket="drop", Key="in/orders.csv", Body=b"small")
+
+
 def notifications_are_off(scene):
     for rule in _routing_rules(scene).values():
         rule["State"] = "DISABLED"
@@ -279,18 +306,6 @@ def _routing_rules(scene):
     return {name: rule for name, rule in scene.account.routes.rules.items() if "EventPattern" in rule}
 
 
-def s3_sends_a_new_kind_of_event(scene):
-    detail = {"version": "0", "bucket": {"name": "ingest"}, "object": {"key": "a", "sequencer": "01"}}
-    body = json.dumps({"version": "0", "source": "aws.s3", "detail-type": "Object Teleported", "detail": detail})
-    scene.send = partial(scene.queue.send, {"MessageBody": body})
-
-
-def ingesters_compete(scene):
-    """Handlers run one at a time here, so this is only the metric. `metric_scenarios` has a real conflict."""
-    service = scene.consumer.variables["CLAIM_CHECK_INGEST_SERVICE"]
-    scene.account.every(MINUTE, partial(scene.pager.put, "ClaimCheck", "IngestConflicts", 100, service=service))
-
-
 def relay_is_denied(scene):
     sending_is_denied(scene)
     scene.send = scene.stage
@@ -298,6 +313,7 @@ def relay_is_denied(scene):
 
 def relay_falls_behind(scene):
     """Only Lambda's metric: the simulated stream delivers at once."""
+    scene.send = scene.stage
     relay = scene.account.function("outbox_relay").name
     scene.account.every(MINUTE, partial(scene.pager.put, "AWS/Lambda", "IteratorAge", 180_000, FunctionName=relay))
 
@@ -309,14 +325,24 @@ def messages_are_purged(scene):
 # --- Scheduled functions --------------------------------------------------------------------------------------------
 
 
+def schedules_are_disabled_later(scene):
+    """After a new alarm's wait for its first data."""
+    scene.account.wait(minutes=30)
+    schedules_are_disabled(scene)
+
+
 def schedules_are_disabled(scene):
     for rule in scene.account.routes.rules.values():
         if "ScheduleExpression" in rule:
             rule["State"] = "DISABLED"
 
 
-def reconciliation_does_not_start(scene):
-    function = scene.account.function("ingest_reconciliation")
+def reconciler_does_not_start(scene):
+    reconciliation_does_not_start(scene, "reconciler")
+
+
+def reconciliation_does_not_start(scene, entry_point="ingest_reconciliation"):
+    function = scene.account.function(entry_point)
     function.variables.clear()
     function.restart()
     _invoke_asynchronously(scene, function)

@@ -6,7 +6,7 @@ The library's metrics are the ones that it printed. AWS's are a model of the pag
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
-from tests.support.paging.evaluator import Sample, state_changes
+from tests.support.paging.evaluator import AS_BLANK, AS_ZERO, Sample, state_changes
 from tests.support.simulation.clock import MINUTE
 
 _SLEEP_MINUTES = 6 * 60
@@ -63,7 +63,7 @@ class Pager:
             if self._reports(queue, is_active=activity.total() or queue.messages):
                 self._report(queue, activity)
 
-    def changes(self, *, only=None, look_back=2):
+    def changes(self, *, only=None, look_back=2, reading=AS_ZERO):
         """Each `Change` so far, in order, of all alarms or only of those with the given IDs."""
         samples = self._all_samples()
 
@@ -74,15 +74,19 @@ class Pager:
         for logical_id, alarm in self._account.stack.of_type("AWS::CloudWatch::Alarm").items():
             name = alarm.get("AlarmName", logical_id).split()[0]
             if only is None or name in only:
-                minutes = state_changes(alarm, samples_of, until=self.minute, look_back=look_back)
+                minutes = state_changes(alarm, samples_of, until=self.minute, look_back=look_back, reading=reading)
                 notifies = any(":sns:" in action for action in alarm.get("AlarmActions", ()))
                 found += [Change(minute, name, "ALARM", notifies) for minute in minutes[::2]]
                 found += [Change(minute, name, "OK", notifies) for minute in minutes[1::2]]
         return sorted(found)
 
     def pages(self, **options):
-        """The changes that were sent to a topic."""
-        return [change for change in self.changes(**options) if change.notifies]
+        """The changes that were sent to a topic. Without a ``reading``, the first must be the same under both."""
+        pages = [change for change in self.changes(**options) if change.notifies]
+        if pages and "reading" not in options:
+            if_blank = self.pages(**options | {"only": {page.alarm for page in pages}, "reading": AS_BLANK})
+            assert if_blank[:1] == pages[:1], "The first page depends on a metric that has never had a value."
+        return pages
 
     def _reports(self, queue, *, is_active):
         was_asleep = self.minute - self._active_minute[queue] > _SLEEP_MINUTES
@@ -100,6 +104,7 @@ class Pager:
             "ApproximateNumberOfMessagesNotVisible": len(queue.in_flight()),
             "ApproximateAgeOfOldestMessage": max((now - message.arrived_at for message in aging), default=0),
             "NumberOfMessagesReceived": activity["received"],
+            "NumberOfMessagesSent": activity["sent"],
             "NumberOfEmptyReceives": activity["empty"],
         }
         for name, value in values.items():
@@ -113,8 +118,9 @@ class Pager:
         for invocation in self._account.invocations:  # Lambda reports at the end, with the time of the start.
             start = self._minute_of(invocation.at)
             end = self._minute_of(invocation.at + invocation.seconds)
-            key = _key("AWS/Lambda", "Errors", {"FunctionName": invocation.function})
-            samples[key].append(Sample(start, invocation.error is not None, late=end - start))
+            for name, value in {"Errors": invocation.error is not None, "Throttles": 0}.items():
+                key = _key("AWS/Lambda", name, {"FunctionName": invocation.function})
+                samples[key].append(Sample(start, value, late=end - start))
         return samples
 
     def _minute_of(self, moment):

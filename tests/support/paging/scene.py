@@ -1,8 +1,9 @@
 """A deployed stack with its traffic and its pager."""
 
 import json
+import random
 from collections import deque
-from itertools import count
+from itertools import chain, count
 
 from claim_check.outbox import Outbox
 from claim_check.uploads.api import CONFIRM_ROUTE
@@ -48,9 +49,16 @@ class Scene:
                 monkeypatch.setattr(account.buckets, "_notify", self._forward)
         self.pager = Pager(account)
 
-    def start_traffic(self, traffic):
-        """Send a message now, and more as time passes. Returns the function that stops them."""
-        return self.account.every(TRAFFIC[traffic], self.send)
+    def start_traffic(self, traffic, *, seed=0):
+        """Send a message now, and more as time passes. Returns the function that stops them.
+
+        Besides `TRAFFIC`, there's "one every ten minutes", and "random arrivals" with the same average.
+        """
+        if traffic != "random arrivals":
+            return self.account.every((TRAFFIC | {"one every ten minutes": 10 * MINUTE})[traffic], self.send)
+        chance = random.Random(seed)
+        draws = chain([0], iter(chance.random, None))
+        return self.account.every(20, lambda: next(draws) < 20 / (10 * MINUTE) and self.send())
 
     def use_processes(self, count):
         """Spread the consumer's invocations over this many processes in turn. With None, each gets a new process."""

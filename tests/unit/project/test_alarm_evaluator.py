@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.paging.evaluator import Sample, calculate, is_in_alarm, state_changes
+from tests.support.paging.evaluator import AS_BLANK, AS_ZERO, Sample, calculate, is_in_alarm, state_changes
 
 
 def make_alarm(datapoints: int, periods: int, *, minutes: int = 1, missing: str = "notBreaching") -> dict[str, Any]:
@@ -55,6 +55,7 @@ def test_missing_data_is_treated_as_in_the_cloudwatch_guide(
         ("IF(a, 5, c)", [5, 5, 20, None, None]),
         ("a + b", [31, 1, 0, 0, 30]),
         ("b > a", [1, 0, 0, 0, 1]),
+        ("b >= 30", [1, None, 0, 0, 1]),
         ("0 * b", [0, None, 0, 0, 0]),
         ("FILL(b, 7)", [30, 7, 0, 0, 30]),
     ],
@@ -65,10 +66,41 @@ def test_metric_math_expressions_are_evaluated_for_each_datapoint(expression: st
     assert [calculate(parsed, {"a": a, "b": b, "c": c}) for a, b, c in series] == expected
 
 
-@pytest.mark.parametrize("before, expected", [(3, 2), (6, -1), (None, None)])
-def test_diff_subtracts_the_value_of_the_period_before(before: int | None, expected: int | None) -> None:
+@pytest.mark.parametrize("earlier, expected", [([3, 9], 2), ([6], -1), ([None, None, 3], 2), ([None], None)])
+def test_diff_subtracts_the_preceding_value_however_old(earlier: list[int | None], expected: int | None) -> None:
     parsed = ast.parse("DIFF(a + b)", mode="eval").body
-    assert calculate(parsed, {"a": 4, "b": 1, "previous a": before, "previous b": None}) == expected
+    assert calculate(parsed, {"a": 4, "b": 1}, lambda: [{"a": a, "b": None} for a in earlier]) == expected
+
+
+@pytest.mark.parametrize(
+    "reading, of_b, expected",
+    [(AS_ZERO, [], [11, 16]), (AS_BLANK, [], []), (AS_BLANK, [Sample(2, 0)], [11, 16])],
+)
+def test_a_metric_that_has_never_had_a_value_has_two_readings(
+    reading: str, of_b: list[Sample], expected: list[int]
+) -> None:
+    operands = [
+        {
+            "Id": name,
+            "MetricStat": {
+                "Metric": {"Namespace": "N", "MetricName": name, "Dimensions": []},
+                "Stat": "Sum",
+                "Period": 60,
+            },
+        }
+        for name in "ab"
+    ]
+    alarm = make_alarm(1, 3) | {"Metrics": [{"Expression": "a + b"}, *operands]}
+    samples = {"a": [Sample(10, 1)], "b": of_b}
+    assert state_changes(alarm, lambda metric: samples[metric.name], until=60, reading=reading) == expected
+
+
+@pytest.mark.parametrize("minutes_with_data, expected", [((), [30]), ((10, 11, 12), [18])])
+def test_a_warm_up_ends_after_its_time_or_once_data_fills_the_window(
+    minutes_with_data: tuple[int, ...], expected: list[int]
+) -> None:
+    alarm = make_alarm(3, 3, missing="breaching") | {"WarmUpConfiguration": {"WarmUpPeriodDurationInMinutes": 30}}
+    assert state_changes(alarm, lambda _: [Sample(minute, 0) for minute in minutes_with_data], until=60) == expected
 
 
 @pytest.mark.parametrize(
