@@ -89,8 +89,7 @@ def test_timeout_sets_the_workers_time_limit_and_raises_the_age_alarm_threshold(
     add_worker(ClaimCheckPipeline(stack, "Scans", queue=queue, timeout=Duration.hours(12)), make_service(stack))
     long = Template.from_stack(stack)
     assert option(long, "--time-limit") == 43_080
-    alarm = {"MetricName": "ApproximateAgeOfOldestMessage", "Threshold": 18 * 3600}
-    long.has_resource_properties("AWS::CloudWatch::Alarm", alarm)
+    assert f"(age >= {12 * 3600}) + (oldest >= {18 * 3600})" in str(long.find_resources("AWS::CloudWatch::Alarm"))
 
 
 @pytest.mark.medium(keep_every=8)

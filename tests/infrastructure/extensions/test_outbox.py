@@ -28,6 +28,7 @@ from claim_check_cdk import (
     PayloadBucket,
     RetentionTerms,
 )
+from tests.support.metric_sources import of_alarm
 from tests.support.templates import acknowledged, findings, make_function, make_stack, only, resources, statements
 
 DAY = 86_400
@@ -287,7 +288,8 @@ def test_lag_and_failed_rows_have_alarms(sample: Sample) -> None:
     )
     assert failed["Threshold"] == 1
     assert lag["Dimensions"] == [{"Name": "service", "Value": "Stack/Outbox"}]
-    assert set(alarms) >= {"IteratorAge", "Errors", "Throttles", "ApproximateNumberOfMessagesVisible"}
+    of_jobs = {metric.name for metric in of_alarm("JobFailing", alarms[None])}
+    assert of_jobs == {"IteratorAge", "Errors", "Throttles", "ApproximateNumberOfMessagesVisible"}
     assert [name for name, one in alarms.items() if one["TreatMissingData"] == "breaching"] == [Metric.OUTBOX_LAG]
 
 

@@ -268,7 +268,7 @@ def test_alarms_link_to_the_runbook_and_notify_the_topic() -> None:
     assert by_metric["DeadPointers"]["TreatMissingData"] == "notBreaching"
     for one in alarms.values():
         assert one["AlarmActions"] == one["OKActions"]
-        assert "docs/runbook.md#alarm-" in one["AlarmDescription"]
+        assert "docs/runbook.md#alarm-" in str(one["AlarmDescription"])
 
 
 def test_the_role_can_use_the_reconcilers_customer_managed_key() -> None:
