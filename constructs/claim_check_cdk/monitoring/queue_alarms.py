@@ -70,11 +70,11 @@ _DEAD_LETTERS: Final = Rule(
     what_to_do=f"The dead-letter queue has messages. {_REDRIVE}",
 )
 
-# The condition holds if the DLQ already had visible messages, since the first ones trigger `DeadLetters`. Its size
-# includes hidden messages, so that a listing isn't growth. `sent` shows arrivals that a redrive has offset, but not
-# the messages that SQS itself moves.
+# The condition holds if the DLQ already had messages, since the first ones trigger `DeadLetters`. Its size includes
+# hidden messages, so that a listing neither looks like growth nor hides it. `sent` shows arrivals that a redrive has
+# offset, but not the messages that SQS itself moves.
 _NEW_DEAD_LETTERS: Final = Rule(
-    metric="IF(visible > DIFF(visible), IF(DIFF(visible + hidden) > 0, 1, sent), 0)",
+    metric="IF(visible + hidden > DIFF(visible + hidden), IF(DIFF(visible + hidden) > 0, 1, sent), 0)",
     operands={**_MESSAGES, "sent": Operand("NumberOfMessagesSent")},
     periods=HOURLY_GAP,
     what_to_do=f"More messages were dead-lettered, possibly for another reason than the earlier ones. {_REDRIVE}",

@@ -120,6 +120,19 @@ def test_listing_the_dlq_is_not_taken_for_new_dead_letters(account, monkeypatch)
 
 
 @pytest.mark.parametrize("mode", [ONE_MESSAGE])
+def test_a_new_dead_letter_pages_while_a_listing_hides_the_earlier_ones(account, monkeypatch):
+    scene = Scene(account, monkeypatch, apps.pipeline)
+    causes.handler_rejects(scene)
+    scene.send()
+    account.wait(minutes=5)
+    assert scene.shop.dlq.receive(1, visibility_seconds=150)
+    account.wait(seconds=90)
+    scene.send()
+    account.wait(minutes=5)
+    assert [page.alarm for page in scene.pager.pages()] == ["DeadLetters", "NewDeadLetters"]
+
+
+@pytest.mark.parametrize("mode", [ONE_MESSAGE])
 @pytest.mark.parametrize(
     "app, processes, seconds",
     [(apps.pipeline, 1, 13), (apps.pipeline, 5, 60), (apps.pipeline, None, 60), (apps.ingest, 5, 60)],
