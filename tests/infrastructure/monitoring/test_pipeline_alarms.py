@@ -194,6 +194,7 @@ def test_ten_queues_of_undelivered_events_share_an_alarm_that_keeps_its_actions(
     found = resources(Template.from_stack(stack), "AWS::CloudWatch::Alarm")
     first, second = (alarm for name, alarm in found.items() if "UndeliveredEvents" in name)
     assert first["AlarmActions"]
+    assert "purge" in first["AlarmDescription"]  # or one route's old events would hide another's new ones
     for alarm, expected in ((first, names[:10]), (second, names[10:])):
         assert [metric.dimensions["QueueName"] for metric in of_alarm("", alarm)] == expected
         total, *operands = alarm["Metrics"]
