@@ -50,14 +50,13 @@ def errors_plus_throttles_counts_a_function_that_has_never_run(app):
 
 
 @needs_aws
-def metric_math_is_tried_with_a_metric_that_has_never_existed(app):
-    """Either result passes. If the metric counts as zero, more alarms can be merged."""
+def metric_math_ignores_a_metric_that_has_never_existed(app):
+    """Otherwise, ``WorkAge`` and ``HalfOfRetention`` would be silent for a consumer that has never reported."""
     present = _of_unused_queue(app, "ApproximateNumberOfMessagesVisible")
     _await_values(app, present)
     absent = _metric(METRIC_NAMESPACE, "NeverEmitted", METRIC_DIMENSION, unique())
-    if _values("present + absent", present=present, absent=absent):
-        return "It counts as zero."
-    return "It leaves the whole expression empty."
+    values = _values("(absent >= 1) + (present >= 0)", present=present, absent=absent)
+    expect("the expression's values", set(values), {1})
 
 
 @needs_aws
