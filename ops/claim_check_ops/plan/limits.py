@@ -24,8 +24,8 @@ _TABLE_WRITE_UNITS: Final = 40_000
 _IN_FLIGHT_MESSAGES: Final = 120_000
 _FIFO_LOOKAHEAD_MESSAGES: Final = 120_000
 _QUEUE_RETENTION_SECONDS: Final = 4 * DAY_SECONDS
-_PIPELINES_IN_STACK: Final = 13
-_PIPELINES_WITH_DASHBOARD_STACK: Final = 6
+_PIPELINES_IN_STACK: Final = 22
+_PIPELINES_WITH_DASHBOARD_STACK: Final = 12
 
 _FAILURE_INDEX_WRITES: Final = 48
 """The write units in the inbox's index for a message that fails throughout the default ``retry_for`` of 15 minutes."""

@@ -193,7 +193,7 @@ def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
         ("--batch-size 10 --groups 1000 --seconds 1 --rate", 5, 6, "Catching up takes"),
         ("--batch-size 10 --rate 12 --seconds 3 --groups", 10, 11, "Catching up takes"),
         ("--rate 12 --seconds 3 --groups 1000 --batch-size", 1, 2, "above. Fix: set max_concurrency=72."),
-        ("--rate 1 --consumers", 6, 7, "13 pipelines, or 6"),
+        ("--rate 1 --consumers", 12, 13, "22 pipelines, or 12"),
     ],
 )
 def test_a_ceiling_gets_a_warning_only_when_it_is_exceeded(options: str, below: int, above: int, warning: str) -> None:
