@@ -238,7 +238,7 @@ def outbox_rows(cli):
     cli.patch.setattr(outbox, "_failed_rows", lambda *_: failed)
     cli.run("outbox list")
     cli.run("outbox retry", world.key("retried"))
-    cli.run("outbox discard", world.key("discarded"))
+    cli.run("outbox discard", world.key("discarded"), code=1)
     cli.run("outbox discard --go", world.key("discarded"))
 
 

@@ -19,8 +19,6 @@ from claim_check_ops.shell.suggestions import is_emulator, suggest_aws
 ALARM_SECTION: Final = "#alarm-"
 """The marker that identifies the constructs' alarms, whose descriptions end with a link to a runbook section."""
 
-_SUBSCRIBE: Final = "aws sns subscribe --protocol email --notification-endpoint ADDRESS --topic-arn"
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Notification:
@@ -50,10 +48,15 @@ class TopicFault:
         if not self.can_subscribe:
             return None
         if names_account:
-            return suggest_aws(f"{_SUBSCRIBE} {{}}", self.example.topic)
-        lookup = "aws cloudwatch describe-alarms --alarm-names {} --query {} --output text"
-        query = f"MetricAlarms[0].AlarmActions[{self.example.position}]"
-        return suggest_aws(f'{_SUBSCRIBE} "$({lookup})"', self.example.alarm, query)
+            return suggest_aws(
+                "aws sns subscribe --protocol email --notification-endpoint ADDRESS --topic-arn {}", self.example.topic
+            )
+        return suggest_aws(
+            "aws sns subscribe --protocol email --notification-endpoint ADDRESS --topic-arn "
+            '"$(aws cloudwatch describe-alarms --alarm-names {} --query {} --output text)"',
+            self.example.alarm,
+            f"MetricAlarms[0].AlarmActions[{self.example.position}]",
+        )
 
 
 def notifications() -> list[Notification]:

@@ -530,7 +530,7 @@ def failing_endpoint(endpoint: Endpoint, selector: str) -> Iterator[Finding]:
 
 def active_alarms(alarms: Iterable[Alarm]) -> Iterator[Finding]:
     for alarm in alarms:
-        yield Finding(f"{alarm.name} is in ALARM", f"read {alarm.runbook}")
+        yield Finding(f"{alarm.name} is in ALARM", f"follow its description, or read {alarm.runbook}")
 
 
 # --- What removed components have left behind -----------------------------------------------------------------------

@@ -284,7 +284,7 @@ def test_firing_construct_alarm_is_reported_with_its_runbook_link() -> None:
             {"AlarmName": "of others", "ActionsEnabled": True},
         ]
     )
-    expected = Finding("S-WorkAge is in ALARM", "read docs/runbook.md#alarm-workage")
+    expected = Finding("S-WorkAge is in ALARM", "follow its description, or read docs/runbook.md#alarm-workage")
     (alarm,) = read_alarms(cloudwatch)
     assert alarm.component == "S/documents"
     assert list(active_alarms([alarm])) == [expected]
