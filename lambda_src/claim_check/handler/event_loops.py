@@ -40,8 +40,8 @@ _OF_ANOTHER_LOOP: Final = (
 
 _PENDING_TASK: Final = (
     f"the task {{}} was still pending {GRACE_SECONDS} seconds after an async handler returned, so nothing was "
-    "committed. Fix: await the task, for example with asyncio.TaskGroup, or cancel it if its work isn't needed. If "
-    "it's meant to outlive the message, pass context=contextvars.Context() to create_task"
+    "committed. Fix: await the task, with asyncio.TaskGroup or gather(..., return_exceptions=True), or cancel it if "
+    "its work isn't needed. If it's meant to outlive the message, pass context=contextvars.Context() to create_task"
 )
 _UNREAD_FAILURE: Final = (
     "a task failed with this error, and the handler never read it, so nothing was committed. Fix: await each task, "
