@@ -90,16 +90,18 @@ def test_a_run_needs_credentials_that_last(minutes, reason, capfd):
     assert reason in capfd.readouterr().err
 
 
-def test_a_run_that_outlasts_its_credentials_prints_its_results_and_the_cleanup_command(name, monkeypatch, capfd):
+def test_a_run_that_outlasts_its_credentials_prints_its_results_and_the_cleanup_command(
+    name, monkeypatch, capfd, tmp_path
+):
     def a_long_check(_app):
         expire_credentials(minutes=-1)
         raise Mismatch("too late")
 
-    monkeypatch.setattr("tests.aws.app", SimpleNamespace(synthesize=lambda *_: {}), raising=False)
+    monkeypatch.setattr("tests.aws.app", SimpleNamespace(synthesize=lambda *_, **__: {}), raising=False)
     monkeypatch.setattr(command, "new_run_name", lambda: name)
     monkeypatch.setattr(command, "deploy", lambda *_: {})
     monkeypatch.setattr(command, "PHASES", [[a_long_check]])
-    assert command._run(command.confirmed_account(ACCOUNT_ID), assembly=None) == 1
+    assert command._run(command.confirmed_account(ACCOUNT_ID), tmp_path) == 1
     ending = capfd.readouterr().out.partition("Not removed: ")[2]
     assert f"make test-aws ACCOUNT={ACCOUNT_ID} REMOVE={name}" in ending
     assert "sign in again" in ending

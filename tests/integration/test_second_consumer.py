@@ -9,7 +9,6 @@ import textwrap
 import pytest
 
 from claim_check import Event, InvalidSetting, Producer
-from claim_check_cdk import InvalidSettingsError
 from claim_check_ops.cli.init import PROJECT
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
@@ -75,7 +74,7 @@ def applied(aws):
 
 
 def test_following_the_errors_applies_each_event_once_in_each_consumer(tmp_path):
-    with pytest.raises(InvalidSettingsError) as different_buckets:
+    with pytest.raises(RuntimeError, match="claim-check:topic-bucket") as different_buckets:
         synthesize(tmp_path / "first_try")
     argument = first_fix(different_buckets.value, r"bucket=\S+").replace("first_pipeline", "pipeline")
     assembly = synthesize(tmp_path / "second_try", argument)

@@ -93,8 +93,9 @@ def test_a_second_subscriber_reads_the_deployed_bucket_with_its_key():
 
     before, _, _ = first_subscriber()
     mistaken, _, topic = first_subscriber()
-    with pytest.raises(InvalidSettingsError, match=r"Fix: pass bucket=first_pipeline\.bucket"):
-        pipeline(mistaken).subscribe(topic)
+    pipeline(mistaken).subscribe(topic)
+    (error,) = errors_of(mistaken, "topic-bucket")
+    assert "Fix: pass bucket=first_pipeline.bucket" in error
 
     after, first, topic = first_subscriber()
     pipeline(after, bucket=first.bucket).subscribe(topic)

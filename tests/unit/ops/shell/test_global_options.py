@@ -220,7 +220,8 @@ def test_a_preview_takes_its_account_from_the_queues_url(aws, options, lines):
     assert "sts" not in {request.service for request in aws.requests}
 
 
-def test_debug_shows_the_requests_that_usually_bypass_botocore(aws):
+def test_debug_shows_the_requests_that_usually_bypass_botocore(aws, monkeypatch):
+    monkeypatch.setenv("CLAIM_CHECK_INLINE", "auto")
     Path("inline.json").write_text("{}")
     aws.respond = lambda _: (400, {}, b'{"__type": "AccessDenied"}')
     command = [sys.executable, "-m", "claim_check_ops", "--debug", *SEND.replace("file.txt", "inline.json").split()]
