@@ -8,7 +8,7 @@ from aws_cdk.assertions import Template
 from claim_check_examples import documents
 from docs import generate_costs
 from stacks import plain_stack
-from stacks.documents_stack import DocumentsStack
+from stacks.examples.documents_stack import DocumentsStack
 from stacks.settings import Settings
 from tests.releases.resources import stateful_resources
 from tests.support.templates import new_app

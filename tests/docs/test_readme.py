@@ -68,6 +68,6 @@ def test_a_test_can_import_the_handler_with_the_conftest(tmp_path: Path) -> None
 
 
 def test_every_example_stack_is_listed() -> None:
-    stacks = {f"stacks/{path.name}" for path in (ROOT / "stacks").glob("*_stack.py")} - {"stacks/plain_stack.py"}
+    stacks = {f"stacks/examples/{path.name}" for path in (ROOT / "stacks" / "examples").glob("*_stack.py")}
     page = (DOCS / "deploy" / "example-stacks.md").read_text(encoding="utf-8")
-    assert set(re.findall(r"^\| \[\w+\]\(\.\./\.\./(stacks/\w+\.py)\)", page, re.MULTILINE)) == stacks
+    assert set(re.findall(r"^\| \[\w+\]\(\.\./\.\./(stacks/examples/\w+\.py)\)", page, re.MULTILINE)) == stacks

@@ -45,5 +45,5 @@ def test_each_handler_has_the_default_memory_and_storage(assembly, name):
 def test_documented_retention_matches_the_lifecycle_rule(assembly: Path) -> None:
     (bucket,) = resources(assembly, "AWS::S3::Bucket", "Payloads")
     days = max(one.get("ExpirationInDays", 0) for one in bucket["LifecycleConfiguration"]["Rules"])
-    source = (PROJECT / "stacks" / "evidence_stack.py").read_text(encoding="utf-8")
+    source = (PROJECT / "stacks" / "examples" / "evidence_stack.py").read_text(encoding="utf-8")
     assert re.findall(r"that is (\d+) days", source) == [str(days)]

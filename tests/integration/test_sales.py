@@ -14,7 +14,7 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import CONTEXT, local_database
 from demo.deployment import SALES_TABLE, find_deployment
 from demo.sales import Sales
-from stacks.sales_stack import SalesStack
+from stacks.examples.sales_stack import SalesStack
 from stacks.settings import Settings
 from tests.support.cloudformation import deploy_assembly
 

@@ -44,7 +44,7 @@ def follow_the_steps(stacks):
 def templates(tmp_path_factory):
     """The production templates of a copy of the app that has followed the steps. A finding of cdk-nag fails this."""
     clone = tmp_path_factory.mktemp("clone")
-    follow_the_steps(shutil.copytree(ROOT / "stacks", clone / "stacks"))
+    follow_the_steps(shutil.copytree(ROOT / "stacks", clone / "stacks") / "examples")
     app = shutil.copy(ROOT / "app.py", clone)
     done = run_app(clone / "cdk.out", command=[app], **{"claim-check:environment": "production"})
     assert done.returncode == 0, done.stderr

@@ -20,7 +20,7 @@ def test_pytest_collects_only_the_infrastructure_tests_when_no_path_is_given(pat
 
 @pytest.mark.slow
 def test_infrastructure_tests_can_be_collected_after_the_optional_examples_are_deleted():
-    deleted = [f"stacks.{name}_stack" for name in ("wallet", "orders", "ingest", "evidence", "sales")]
+    deleted = [f"stacks.examples.{name}_stack" for name in ("wallet", "orders", "ingest", "evidence", "sales")]
     deleted += [f"claim_check_examples.{name}" for name in ("orders", "evidence", "sales")]
     script = f"import sys, pytest; sys.modules.update(dict.fromkeys({deleted})); sys.exit(pytest.main(sys.argv[1:]))"
     command = [sys.executable, "-c", script, "--collect-only", "-qq", "--snapshot-warn-unused"]
