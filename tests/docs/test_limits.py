@@ -18,7 +18,7 @@ from claim_check.spec.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS
 from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
 from claim_check.webhooks import handler, https
 from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor, FifoOptions, InvalidSettingsError
-from claim_check_cdk.consumers import queue_consumer, retry_for
+from claim_check_cdk.consumers import queue_consumer
 from claim_check_cdk.consumers.fargate_worker import MAX_GRACE_SECONDS
 from claim_check_cdk.extensions import webhook_delivery
 from claim_check_cdk.routes import subscription_filters
@@ -84,7 +84,7 @@ CONSTANTS = {
     "Concurrent invocations": (queue_consumer._MAX_CONCURRENCY, queue_consumer._MAX_CONCURRENCY_OF_STORE),
     "PostgreSQL connections that an app's constructs may open": (postgres_store._MAX_CONNECTIONS,),
     "Title rows above the header": (header._MAX_TITLE_ROWS,),
-    "Duration of a load in Lambda": (retry_for._LOAD_SECONDS / 3600,),
+    "Duration of a load in Lambda": (limits.LOAD_SECONDS / 3600,),
     "Copy of a blocking or skipped message": (COPY_BYTES / KIB,),
     "SNS subscription filter": (subscription_filters._MAX_ATTRIBUTES, subscription_filters._MAX_COMBINATIONS),
     "Filters with both a prefix and a suffix in one EventBridge rule": (_MAX_COMPLEXITY, _MAX_COMPLEXITY // 2),

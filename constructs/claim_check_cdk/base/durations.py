@@ -10,9 +10,6 @@ MINUTE: Final = 60
 HOUR: Final = 3600
 DAY: Final = 86_400
 
-DEFAULT_RETRY_SECONDS: Final = 15 * 60
-"""The default ``retry_for`` of a pipeline or an ingest."""
-
 EVENTBRIDGE_DELIVERY_SECONDS: Final = DAY
 """How long EventBridge retries a failed delivery. A rule's DLQ then keeps the event for its own retention period."""
 

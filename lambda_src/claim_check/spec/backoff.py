@@ -6,7 +6,13 @@ import math
 from dataclasses import dataclass
 from typing import Final
 
-from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import (
+    DEFAULT_MAX_ATTEMPTS,
+    DEFAULT_RETRY_SECONDS,
+    LOAD_SECONDS,
+    SQS_MAX_BATCH_ENTRIES,
+    SQS_MAX_RECEIVE_COUNT,
+)
 
 DEFAULT_OUTAGE_SECONDS: Final = 6 * 3600
 """The longest infrastructure outage that a valid message can outlast without being dead-lettered."""
@@ -74,6 +80,24 @@ def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_s
     attempts = _receives_outlasting(DEFAULT_BACKOFF, seconds) + max_attempts
     crashes = math.ceil(seconds / crash_seconds) if crash_seconds else 0
     return attempts * (SQS_MAX_BATCH_ENTRIES if fifo else 1) + crashes
+
+
+def pipeline_receive_count(
+    *, fifo: bool, timeout: int | None, max_attempts: int, retry_seconds: int | None, crash_seconds: int | None
+) -> int:
+    """Return the ``maxReceiveCount`` of a pipeline's own queue. ``retry_seconds`` is None for the default.
+
+    On a FIFO queue, a message's receive count also rises each time an earlier message in its group is attempted. A
+    load uses up one receive each time it pauses at the timeout, so a shorter timeout needs a higher count.
+    """
+    attempts_ahead = max(max_attempts, DEFAULT_MAX_ATTEMPTS) if fifo else 0
+    for_loads = math.ceil(LOAD_SECONDS / (timeout or LOAD_SECONDS))
+    count = max(receive_count_for(DEFAULT_BACKOFF, attempts_ahead=attempts_ahead), for_loads)
+    if retry_seconds is None:
+        count = max(count, receives_for_retries(DEFAULT_RETRY_SECONDS, max_attempts=max_attempts, fifo=fifo))
+    elif retry_seconds:  # added, because a load or an AWS outage may have used receives already
+        count += receives_for_retries(retry_seconds, max_attempts=max_attempts, fifo=fifo, crash_seconds=crash_seconds)
+    return min(count, SQS_MAX_RECEIVE_COUNT)
 
 
 def retention_for_retries(seconds: int, *, fifo: bool) -> int:

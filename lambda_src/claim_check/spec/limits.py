@@ -106,6 +106,18 @@ MAX_COMPRESSED_SHARE: Final = 0.9
 
 DEFAULT_MAX_ATTEMPTS: Final = 5
 
+DEFAULT_RETRY_SECONDS: Final = 15 * 60
+"""The default ``retry_for`` of a pipeline or an ingest."""
+
+DEFAULT_TIMEOUT_SECONDS: Final = 3 * 60
+"""The default ``timeout`` of a pipeline or an ingest."""
+
+DEFAULT_RETENTION_SECONDS: Final = 4 * DAY_SECONDS
+"""How long a standard queue keeps a message by default. A pipeline's FIFO queue keeps it for as long as SQS allows."""
+
+LOAD_SECONDS: Final = 2 * 3600
+"""How long ``tx.load`` must be able to keep resuming a load before its message reaches ``maxReceiveCount``."""
+
 DEFAULT_MAX_PAYLOAD_BYTES: Final = 512 * MIB
 
 DEFAULT_MULTIPART_THRESHOLD_BYTES: Final = 64 * MIB

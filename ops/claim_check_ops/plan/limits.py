@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from claim_check.dynamodb.message_compression import WRITE_UNIT_BYTES
-from claim_check.spec.limits import DAY_SECONDS
+from claim_check.spec.limits import DAY_SECONDS, DEFAULT_RETENTION_SECONDS
 from claim_check.spec.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, INDEX_WRITES, MAX_CONCURRENCY, MOST_CONCURRENCY
@@ -23,7 +23,6 @@ _INDEX_WRITE_UNITS: Final[int] = OPEN_SHARDS * AWS["quotas"]["DynamoDB writes to
 _TABLE_WRITE_UNITS: Final = 40_000
 _IN_FLIGHT_MESSAGES: Final = 120_000
 _FIFO_LOOKAHEAD_MESSAGES: Final = 120_000
-_QUEUE_RETENTION_SECONDS: Final = 4 * DAY_SECONDS
 _PIPELINES_IN_STACK: Final = 22
 _PIPELINES_WITH_DASHBOARD_STACK: Final = 12
 
@@ -138,7 +137,7 @@ def _sqs(work: Workload) -> Iterator[str]:
         )
     if work.groups and work.groups > 1:
         seconds = _FIFO_LOOKAHEAD_MESSAGES * work.groups / work.rate
-        if seconds < _QUEUE_RETENTION_SECONDS:
+        if seconds < DEFAULT_RETENTION_SECONDS:
             yield (
                 f"A blocked FIFO group reaches {_FIFO_LOOKAHEAD_MESSAGES:,} messages after {format_duration(seconds)}, "
                 "and then stops the other groups. Fix: use more groups, or unblock it sooner."
