@@ -112,7 +112,7 @@ class RetentionPlan:
             self.redrive_rounds,
         )
         return (
-            Term("before_send", self.before_send, "longest upload, plus any outbox or upload grant"),
+            Term("before_send", self.before_send, "longest upload, plus any outbox, delay, or upload grant"),
             Term("delivery", self.delivery, "delivery retries by SNS or EventBridge", self.passes),
             Term("source", self.source, "retention of the queue", self.passes),
             Term("dlq", self.dlq, "retention of the dead-letter queue", self.passes),

@@ -261,13 +261,79 @@ def test_payload_and_inbox_retention_include_the_time_spent_in_the_outbox() -> N
     assert pipeline.inbox.retention_plan() == after
 
 
-def test_synthesis_fails_if_payloads_expire_too_soon_for_the_outbox() -> None:
+@pytest.mark.parametrize("wait", ["before_send", "max_delay"])
+def test_synthesis_fails_if_payloads_expire_too_soon_for_the_outbox(wait: str) -> None:
     stack = make_stack()
     bucket = PayloadBucket(stack, "Bucket", expiration=cdk.Duration.days(41))
     pipeline = make_pipeline(stack, bucket=bucket)
-    Outbox(stack, "Outbox", destinations={"it": pipeline}, before_send=cdk.Duration.days(3))
+    Outbox(stack, "Outbox", destinations={"it": pipeline}, **{wait: cdk.Duration.days(3)})
     with pytest.raises(RuntimeError, match="before_send"):
         Template.from_stack(stack)
+
+
+class Reminders:
+    """An outbox for one queue, and for a topic with two subscribers, one of which subscribes last."""
+
+    def __init__(self, **options: Any) -> None:
+        stack = make_stack()
+        topic = sns.Topic(stack, "Topic")
+        direct, orders, unrelated = (make_pipeline(stack, name) for name in ("Direct", "Orders", "Unrelated"))
+        audit = make_pipeline(stack, "Audit", bucket=orders.bucket, consumer_name="auditor")
+        orders.subscribe(topic)
+        outbox = Outbox(stack, "Outbox", destinations={"direct": direct}, **options)
+        outbox.add_destination("all", orders, topic=topic)
+        audit.subscribe(topic)
+        self.template = Template.from_stack(stack)
+        self.inbox_seconds = {
+            pipeline.node.id: int(stack.resolve(pipeline.inbox.ttl_text))
+            for pipeline in (direct, orders, audit, unrelated)
+        }
+        self.payload_days = {
+            name[:6]: next(
+                rule["ExpirationInDays"]
+                for rule in bucket["LifecycleConfiguration"]["Rules"]
+                if rule["Id"] == "expire-payloads"
+            )
+            for name, bucket in resources(self.template, "AWS::S3::Bucket").items()
+        }
+        sweep, _ = resources(self.template, "AWS::Lambda::Function").values()
+        variables = sweep["Environment"]["Variables"]
+        self.settings = RelaySettings.from_environment(
+            {name: value if isinstance(value, str) else as_text(value) for name, value in variables.items()}
+        )
+
+
+@pytest.fixture(scope="module")
+def plain() -> Reminders:
+    return Reminders()
+
+
+@pytest.fixture(scope="module")
+def delaying() -> Reminders:
+    return Reminders(max_delay=cdk.Duration.days(30))
+
+
+def test_max_delay_lengthens_the_retention_of_every_receiver(plain: Reminders, delaying: Reminders) -> None:
+    rows = {name: (seconds - plain.inbox_seconds[name]) / DAY for name, seconds in delaying.inbox_seconds.items()}
+    payloads = {name: days - plain.payload_days[name] for name, days in delaying.payload_days.items()}
+    assert rows == {"Direct": 30, "Orders": 30, "Audit": 30, "Unrelated": 0}
+    assert payloads == {"Direct": 30, "Orders": 30, "Unrela": 0}
+
+
+def test_max_delay_leaves_the_limits_of_the_relay_and_the_producers(plain: Reminders, delaying: Reminders) -> None:
+    assert delaying.settings.max_delay_seconds == 30 * DAY
+    assert delaying.settings.before_send_seconds == DAY
+    assert delaying.settings.late_seconds == plain.settings.late_seconds
+    assert delaying.settings.destinations == plain.settings.destinations
+
+
+def test_a_delaying_outbox_names_the_consumers_of_each_destination(delaying: Reminders) -> None:
+    assert delaying.settings.consumers == {"direct": ("Direct",), "all": ("Orders", "auditor")}
+
+
+def test_max_delay_adds_no_resource_or_permission(plain: Reminders, delaying: Reminders) -> None:
+    assert delaying.template.to_json()["Resources"].keys() == plain.template.to_json()["Resources"].keys()
+    assert resources(delaying.template, "AWS::IAM::Policy") == resources(plain.template, "AWS::IAM::Policy")
 
 
 # --- Alarms ---------------------------------------------------------------------------------------------------------
@@ -358,8 +424,11 @@ def test_a_destination_can_be_added_later() -> None:
     [
         ({"name": "an outbox"}, "name"),
         ({"max_lag": cdk.Duration.days(1)}, "max_lag"),
+        ({"max_delay": 30}, "max_delay"),
+        ({"max_delay": cdk.Duration.days(cdk.Token.as_number(cdk.Fn.ref("Days")))}, "max_delay"),
+        ({"max_delay": cdk.Duration.days(1), "sweep_every": cdk.Duration.minutes(5)}, "sweep_every"),
     ],
-    ids=["name", "lag"],
+    ids=["name", "lag", "a delay without a unit", "a delay that is a token", "a sweep too rare for delays"],
 )
 def test_invalid_settings_are_rejected(settings: Mapping[str, Any], argument: str) -> None:
     with pytest.raises(InvalidSettingsError) as caught:

@@ -92,7 +92,11 @@ ARCHIVE = {
     "keep": (Duration.days(3), {"archive_keep_seconds": 3 * DAY_SECONDS}),
     "margin": (Duration.days(4), {"archive_after_seconds": 10 * DAY_SECONDS}),
 }
-OUTBOX = {**same(name="staged", max_attempts=1), "before_send": (Duration.hours(5), {"before_send_seconds": 18_000})}
+OUTBOX = {
+    **same(name="staged", max_attempts=1),
+    "before_send": (Duration.hours(5), {"before_send_seconds": 18_000}),
+    "max_delay": (Duration.days(2), {"max_delay_seconds": 2 * DAY_SECONDS}),
+}
 RECONCILER = {
     **same(name="audit"),
     "prefix": ("payloads/acme/", {"payload_prefix": "payloads/acme/"}),
