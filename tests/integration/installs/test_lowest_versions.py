@@ -52,7 +52,6 @@ LIBRARY_TESTS = (
 )
 # These exercise the parts of psycopg that the library overrides.
 POSTGRES_TESTS = (
-    "test_sql_busy_pool.py",
     "test_sql_connection_blocks.py",
     "test_sql_resets.py",
     "test_sql_special_statements.py",

@@ -1,7 +1,7 @@
 """Mutated standard and FIFO batches raise no exception, and no message is wrongly acknowledged.
 
-``test_mutated_records.py`` runs fewer of the same mutations on real threads. Here, groups run on the caller's thread,
-because starting threads would take most of the time.
+The first test runs groups on the caller's thread, because starting threads would take most of the time. The second
+runs fewer of the same mutations on real threads.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from claim_check.handler.message import Message
 from claim_check.messages.delivery import MessageAttribute, from_lambda
 from claim_check.testing.objects import FakeObject
 from tests.support.effort import effort
-from tests.support.harness import EVENT_TYPE, Fakes, documents
+from tests.support.harness import BUCKET, EVENT_TYPE, Fakes, documents
 from tests.support.mutations import KINDS, acknowledged_rightly, effects_are_true, envelopes_of
 from tests.support.serial_executor import HereAndNow
 
@@ -161,3 +161,43 @@ def nothing_overtakes(records: list[Any], failed: list[str]) -> bool:
         elif delivery.group_id in stopped:
             return False
     return True
+
+
+# --- On real threads --------------------------------------------------------------------------------------------------
+# Mutated Lambda events: no record is acknowledged wrongly, and nothing but MalformedBatch escapes.
+
+
+THREADED_BATCHES = effort(100_000, sample=300)
+THREADED_PARTS = effort(8, sample=1)
+
+
+def make_world(rng: random.Random) -> Fakes:
+    """A world with a few messages of every kind in the source queue."""
+    world = Fakes(fifo=rng.random() < 0.2)
+    attributes = {
+        "eventType": MessageAttribute(data_type="String", value=EVENT_TYPE),
+        "raw": MessageAttribute(data_type="Binary", value=b"\x00"),
+        "n": MessageAttribute(data_type="Number.int", value="7"),
+    }
+    world.send(attributes=attributes, trace_header="Root=1-2-3")
+    twice = world.envelope(b'{"small":true}', inline=True)
+    for _ in range(rng.randrange(1, 3)):
+        world.send(twice)
+    if rng.random() < 0.3:
+        world.send_body("no envelope", group="g-2")
+    return world
+
+
+@pytest.mark.parametrize("part", range(THREADED_PARTS))
+def test_no_mutated_record_is_wrongly_acknowledged_or_raises_an_unexpected_error(part: int) -> None:
+    """Any bytes as body, a record that is no record, attributes of unknown types."""
+    for seed in range(part, THREADED_BATCHES, THREADED_PARTS):
+        rng = random.Random(seed)
+        world = make_world(rng)
+        event = mutated(rng, world.queue.lambda_event(world.queue_url))
+        try:
+            judged(world, event)
+            assert {bucket for bucket, _ in world.objects.objects} <= {BUCKET}
+        except BaseException as error:
+            error.add_note(f"mutation {seed}: {repr(event)[:3000]}")
+            raise

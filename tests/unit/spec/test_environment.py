@@ -1,6 +1,13 @@
-"""Settings can be written to environment variables."""
+"""How settings are written to environment variables, and read from them."""
 
+import dataclasses
+
+import pytest
+
+from claim_check import InvalidSetting, settings
 from claim_check.settings import ConsumerSettings, ForeignMessages
+from claim_check.spec.environment import Settings, reject_retired_variables
+from claim_check.spec.state_settings import StateSettings
 
 
 def test_settings_with_nested_values_survive_a_round_trip_through_variables() -> None:
@@ -8,3 +15,53 @@ def test_settings_with_nested_values_survive_a_round_trip_through_variables() ->
     required = {"consumer": "c", "bucket": "b", "queue_url": "https://sqs/0/q", "inbox_table": "t", "handler": "a:b"}
     variables = ConsumerSettings.to_environment(**required, service="s", inbox_ttl_seconds=86_400, foreign=foreign)
     assert ConsumerSettings.from_environment(variables).foreign == foreign
+
+
+# --- Retired variables ------------------------------------------------------------------------------------------------
+# A retired environment variable is an error, because ignoring it would silently change a setting.
+
+
+RETIRED = (
+    "PIPELINE TRACING FOREIGN_TENANT FOREIGN_EVENT_TYPE OUTBOX OUTBOX_ATTEMPTS OUTBOX_DESTINATION_1 INGEST INGEST_PUT "
+    "INGEST_DELETE INGEST_RECONCILE_RATE INGEST_RECONCILE_EVERY_SECONDS LEDGER_TABLE LEDGER_TTL_SECONDS LEDGER_PAD "
+    "RECONCILER RECONCILER_PREFIX RECONCILER_DELETE RECONCILER_RATE RECONCILER_LOOKS RECONCILER_UNCONFIRMED_SECONDS "
+    "FOREIGN_BUCKETS FOREIGN_CONTENT_TYPE FOREIGN_PLAIN_BODIES ALLOW_UNVERIFIED COMPATIBILITY"
+)
+KINDS = [
+    kind
+    for kind in (*vars(settings).values(), StateSettings)
+    if dataclasses.is_dataclass(kind) and issubclass(kind, Settings)
+]
+CURRENT = {kind.variable(field.name) for kind in KINDS for field in dataclasses.fields(kind)}
+LEDGER = settings.LedgerSettings.to_environment(name="n", bucket="b", queue_url="q", ledger_table="t")
+CONSUMER = settings.ConsumerSettings.to_environment(
+    consumer="c", bucket="b", queue_url="q", inbox_table="t", inbox_ttl_seconds=9
+)
+
+
+@pytest.mark.parametrize("name", RETIRED.split())
+def test_a_retired_variable_is_rejected_with_a_replacement_that_exists(name):
+    with pytest.raises(InvalidSetting, match=rf"docs/deploy/upgrade\.md\S* to \w+ CLAIM_CHECK_{name}\b") as caught:
+        settings.ConsumerSettings.from_environment(CONSUMER | {f"CLAIM_CHECK_{name}": "false"})
+    assert set(str(caught.value).split(" with ")[1:]) <= CURRENT
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_all_settings_report_every_retired_variable_before_any_missing_one(kind):
+    fix = "replace CLAIM_CHECK_LEDGER_PAD with CLAIM_CHECK_INGEST_PAD, remove CLAIM_CHECK_TRACING$"
+    with pytest.raises(InvalidSetting, match=fix):
+        kind.from_environment({"CLAIM_CHECK_LEDGER_PAD": "left", "CLAIM_CHECK_TRACING": "true"})
+
+
+def test_only_the_retired_variable_is_reported_among_all_current_ones():
+    with pytest.raises(InvalidSetting, match=r"to remove CLAIM_CHECK_TRACING$"):
+        reject_retired_variables(dict.fromkeys([*CURRENT, "CLAIM_CHECK_TRACING"], "true"))
+
+
+def test_a_blank_retired_variable_counts_as_unset():
+    assert settings.LedgerSettings.from_environment(LEDGER | {"CLAIM_CHECK_LEDGER_PAD": " "}).pad == "right"
+
+
+def test_event_types_that_are_not_json_are_rejected():
+    with pytest.raises(InvalidSetting, match=r"EVENT_TYPES.*must be JSON"):
+        settings.ConsumerSettings.from_environment(CONSUMER | {"CLAIM_CHECK_EVENT_TYPES": "A:1|2"})

@@ -9,12 +9,14 @@ from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from types import MappingProxyType
+from unittest.mock import patch
 from uuid import UUID
 
 import pandas as pd
 import pydantic
 import pytest
 
+from claim_check.handler.loads import items
 from claim_check.handler.loads.digest import encode
 from claim_check.testing.faults import Crash
 from tests.support.harness import Fakes
@@ -100,3 +102,16 @@ def test_the_inbox_row_stores_load_progress_in_a_stable_format():
     file = hashlib.sha256(sent.envelope.payload.sha256.encode()).hexdigest()[:16]
     digest = f"8f4cf49dc7f59310bd8ba960690f8e23.e3b0c44298fc1c14.{file}"
     assert world.row(sent).fingerprint == f"{sent.envelope.fingerprint}~{digest}@2/4"
+
+
+# --- Lists and iterators ----------------------------------------------------------------------------------------------
+# A list is cheaper to load than an iterator, and has the same digest.
+
+
+@pytest.mark.parametrize("kind", [list, tuple])
+def test_a_list_or_tuple_is_encoded_in_one_call_and_gives_the_same_batch_as_an_iterator(kind):
+    values = [{"a": 1}, {(1, 2): b"x"}, None, object(), "after an unsupported item"]
+    expected = items.ItemSource(iter(values), float).take(9, bounded=True)
+    with patch.object(items, "encode", wraps=items.encode) as encode:
+        batch = items.ItemSource(kind(values), float).take(9, bounded=True)
+    assert (batch, len(batch), encode.call_count) == (expected, 3, 1)

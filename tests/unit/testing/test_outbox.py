@@ -1,13 +1,18 @@
-"""Two messages of one run stage the same event, and the outbox of the test treats it as a deployed one does."""
+"""`InMemoryOutbox` keeps events and rows as a deployed outbox does."""
 
 import asyncio
 from contextlib import suppress
+from decimal import Decimal
 
 import pytest
 
 from claim_check import AlreadyStaged, Event, Table
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.testing import InMemoryOutbox, run_batch, run_ingest
+
+# --- Staged twice -----------------------------------------------------------------------------------------------------
+# Two messages of one run stage the same event, and the outbox of the test treats it as a deployed one does.
+
 
 BOOKINGS = Table("bookings", partition_key="pk")
 
@@ -103,3 +108,18 @@ def test_an_event_can_be_staged_again_after_a_test_clears_the_writes():
                 outbox.stage(billed(name), tx)
         assert len(outbox.staged) == 2
         outbox.writes.clear()
+
+
+# --- Committed rows ---------------------------------------------------------------------------------------------------
+# The rows that a test finds after several transactions.
+
+
+ROWS = Table("rows", partition_key="pk")
+
+
+def test_a_decimal_key_and_an_equal_float_key_refer_to_the_same_row():
+    outbox = InMemoryOutbox()
+    for number in (Decimal("0.10"), 0.1):
+        with outbox.transaction() as tx:
+            tx.put(ROWS, {"pk": number})
+    assert outbox.rows("rows") == [{"pk": 0.1}]

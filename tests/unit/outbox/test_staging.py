@@ -1,0 +1,487 @@
+"""How an outbox stages events with an application's writes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from enum import Enum
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+from sqlalchemy.orm import Session
+
+from claim_check import Producer
+from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.writes import Condition, Table
+from claim_check.errors import (
+    AlreadyStaged,
+    CommitFailed,
+    Conflict,
+    HandlerFailed,
+    InvalidEvent,
+    OutboxFull,
+    PublishError,
+    TransactionLimit,
+    Unavailable,
+)
+from claim_check.messages.event import Event
+from claim_check.messages.payload_kinds import Claim, Inline
+from claim_check.outbox.staging import Outbox
+from claim_check.runtime import Deadline
+from claim_check.spec import object_keys, tables
+from claim_check.testing import InMemoryOutbox, run
+from claim_check.testing.clock import ManualClock
+from tests.support.harness import Fakes
+from tests.support.outbox_world import (
+    BUCKET,
+    DESTINATION,
+    EVENT_TYPE,
+    ORDERS,
+    TENANT,
+    OutboxWorld,
+    event_of,
+    place_order,
+)
+from tests.support.sql_loads import url_with_empty_table
+
+GROUP = "order-1"
+
+
+def test_a_domain_write_and_its_message_commit_together(world: OutboxWorld) -> None:
+    world.stage("o-1")
+    assert world.ordered() == ["o-1"]
+    assert world.row("o-1").state == "PENDING"
+    assert world.sent() == []  # nothing is sent before it is committed, nor by who stages
+
+
+def test_a_failed_condition_commits_neither_the_write_nor_the_message(world: OutboxWorld) -> None:
+    world.table.refuse_write = 0
+    outbox = world.outbox()
+    with pytest.raises(HandlerFailed), outbox.transaction() as tx:  # noqa: PT012 - the block is what is committed
+        in_stock = Condition(expression="attribute_exists(stock)")
+        tx.put(ORDERS, {"pk": "o-1"}, condition=in_stock, if_condition_fails=HandlerFailed("sold out"))
+        outbox.stage(event_of("o-1"), tx)
+    assert (world.ordered(), world.states()) == ([], [])
+
+
+def test_nothing_is_committed_when_the_block_raises(world: OutboxWorld) -> None:
+    outbox = world.outbox()
+    with pytest.raises(ValueError, match="no stock"), outbox.transaction() as tx:  # noqa: PT012 - the whole block is the call
+        place_order(outbox, tx, "o-1")
+        raise ValueError("no stock")
+    assert world.faults.count("commit") == 0
+
+
+def test_an_empty_transaction_makes_no_request(world: OutboxWorld) -> None:
+    with world.outbox().transaction():
+        pass
+    assert world.faults.calls == []
+
+
+def test_the_payload_is_uploaded_before_the_commit(world: OutboxWorld) -> None:
+    world.stage("o-1", content=b"x" * 100_000, content_type="application/pdf")
+    assert world.faults.calls.index("put_if_absent") < world.faults.calls.index("commit")
+    row = world.row("o-1")
+    assert (row.payload_bucket, row.payload_bytes, row.body is not None) == (BUCKET, 100_000, True)
+
+
+def test_stage_returns_the_claim_and_ids_of_the_event(world: OutboxWorld) -> None:
+    outbox = world.outbox()
+    with outbox.transaction() as tx:
+        large = outbox.stage(event_of("o-1", payload=b"x", content_type="text/plain"), tx)
+        small = outbox.stage(event_of("o-2"), tx)
+    assert isinstance(large.claim, Claim)
+    assert large.claim.key == world.row("o-1").payload_key
+    assert isinstance(small.payload, Inline)
+    assert small.claim is None
+    assert (large.message_id, large.idempotency_key, large.destination) == ("o-1", "o-1", DESTINATION)
+
+
+def test_staging_the_same_event_again_raises_already_staged(world: OutboxWorld) -> None:
+    world.stage("o-1")
+    with pytest.raises(AlreadyStaged):
+        world.stage("o-1")
+    assert world.ordered() == ["o-1"]
+
+
+def test_staging_the_same_event_again_uploads_no_second_payload(world: OutboxWorld) -> None:
+    world.stage("o-1", content=b"x", content_type="text/plain")
+    with pytest.raises(AlreadyStaged):
+        world.stage("o-1", content=b"x", content_type="text/plain")
+    assert world.faults.count("put_if_absent") == 1
+
+
+def test_staging_an_event_that_was_already_sent_raises_already_staged(world: OutboxWorld) -> None:
+    world.stage("o-1")
+    world.deliver()
+    with pytest.raises(AlreadyStaged):
+        world.stage("o-1")
+
+
+@pytest.mark.parametrize("change", [{"content": b"[]"}, {"event_version": 2}], ids=["content", "version"])
+def test_staging_the_same_id_with_different_content_raises_conflict(world: OutboxWorld, change: dict[str, Any]) -> None:
+    world.stage("o-1")
+    with pytest.raises(Conflict):
+        world.stage("o-1", **change)
+    assert world.ordered() == ["o-1"]
+
+
+@pytest.mark.parametrize("content, error", [(b"{}", AlreadyStaged), (b"[]", Conflict)], ids=["same", "other"])
+def test_a_race_to_stage_one_id_raises_already_staged_or_conflict(
+    world: OutboxWorld, content: bytes, error: type[Exception]
+) -> None:
+    world.faults.on("commit", lambda: world.stage("o-1", content=content))
+    with pytest.raises(error):
+        world.stage("o-1")
+    assert world.ordered() == ["o-1"]
+
+
+def test_a_handler_gets_a_retryable_error_when_another_writer_stages_the_same_event_id_first(
+    world: OutboxWorld,
+) -> None:
+    tx = Transaction(Deadline(world.clock.runtime(), 60))
+    world.outbox().stage(event_of("o-1"), tx)
+    assert isinstance(tx.refusal(0), CommitFailed)  # and the next attempt meets the row
+    assert not tx.refusal(0).permanent
+
+
+def test_an_event_without_an_id_gets_a_new_row_each_time(world: OutboxWorld) -> None:
+    outbox = world.outbox()
+    for _ in range(2):
+        with outbox.transaction() as tx:
+            outbox.stage(event_of(None), tx)
+    assert world.states() == ["PENDING", "PENDING"]
+    assert world.faults.count("rows") == 0
+
+
+def test_a_commit_whose_response_is_lost_is_applied_once(world: OutboxWorld) -> None:
+    world.faults.fail("commit", Unavailable("no answer"), when="after")
+    world.stage("o-1")
+    assert (world.ordered(), world.states()) == (["o-1"], ["PENDING"])
+
+
+def test_transaction_conflicts_are_retried_and_finally_raise_unavailable(world: OutboxWorld) -> None:
+    world.faults.fail("commit", Unavailable("TransactionConflict"), times=3)
+    world.stage("o-1")
+    assert world.faults.count("commit") == 4
+    world.faults.fail("commit", Unavailable("TransactionConflict"), times=99)
+    with pytest.raises(Unavailable, match="repeat the whole"):
+        world.stage("o-2")
+
+
+def test_a_failed_payload_upload_commits_nothing(world: OutboxWorld) -> None:
+    world.faults.fail("put_if_absent", PublishError("denied"))
+    with pytest.raises(PublishError):
+        world.stage("o-1", content=b"x", content_type="text/plain")
+    assert world.states() == []
+
+
+def test_a_fifo_destination_needs_a_group(fifo: OutboxWorld) -> None:
+    with pytest.raises(InvalidEvent, match="group_id"):
+        fifo.stage("o-1")
+
+
+def test_several_events_of_a_group_in_one_transaction_keep_their_order(fifo: OutboxWorld) -> None:
+    outbox = fifo.outbox()
+    with outbox.transaction() as tx:
+        for number in range(5):
+            place_order(outbox, tx, f"o-{number}", group=GROUP)
+    assert len([write for write in tx.writes if write.action == "Update"]) == 1
+    fifo.deliver()
+    assert fifo.sent() == [f"o-{number}" for number in range(5)]
+
+
+def test_staging_into_a_full_fifo_group_raises_outbox_full(fifo: OutboxWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("claim_check.outbox.items._MOST_BEFORE", 1)
+    fifo.stage("o-1", group=GROUP)
+    fifo.stage("o-2", group=GROUP)
+    with pytest.raises(OutboxFull, match="OutboxLag"):
+        fifo.stage("o-3", group=GROUP)
+    fifo.stage("o-4", group="another")
+
+
+def test_an_event_that_exceeds_the_transaction_limit_does_not_block_its_fifo_group(fifo: OutboxWorld) -> None:
+    tx = Transaction(Deadline(fifo.clock.runtime(), 60))
+    for number in range(98):
+        tx.put(ORDERS, {"pk": f"o-{number}"})
+    with pytest.raises(TransactionLimit):
+        fifo.outbox().stage(event_of("o-x", group=GROUP), tx)
+    assert fifo.table.commit(tx.writes, token="t") is None  # who ignores the error loses nothing, and sends nothing
+    fifo.stage("o-y", group=GROUP)
+    fifo.deliver()
+    assert fifo.sent() == ["o-y"]
+
+
+def test_stage_requires_a_destination_name_if_there_are_several(world: OutboxWorld) -> None:
+    outbox = world.outbox(destinations=(DESTINATION, "audit"))
+    tx = Transaction(Deadline(world.clock.runtime(), 60))
+    with pytest.raises(InvalidEvent, match="audit, invoices"):
+        outbox.stage(event_of("o-1"), tx)
+    with pytest.raises(InvalidEvent, match="destination: 'invoice'"):
+        outbox.stage(event_of("o-1"), tx, destination="invoice")
+    outbox.stage(event_of("o-1"), tx, destination="audit")
+    outbox.stage(event_of("o-1"), tx, destination=DESTINATION)  # the same event, for both
+    world.table.apply(tx.writes)
+    world.relay(destinations=(DESTINATION, "audit")).run(list(world.table.items), remaining_seconds=60)
+    assert [len(world.queue.messages(url)) for url in (world.queue_url, world.other_url)] == [1, 1]
+
+
+def test_a_file_payload_can_be_staged_and_is_recognized_when_repeated(world: OutboxWorld, tmp_path: Path) -> None:
+    path = tmp_path / "scan.pdf"
+    path.write_bytes(b"%PDF" * 1000)
+    outbox = world.outbox()
+    for again in (False, True):
+        with outbox.transaction() as tx:
+            if again:
+                with pytest.raises(AlreadyStaged):
+                    outbox.stage(event_of("o-1", payload=path, content_type="application/pdf"), tx)
+            else:
+                outbox.stage(event_of("o-1", payload=path, content_type="application/pdf"), tx)
+
+
+def test_logs_contain_no_object_key_or_payload(world: OutboxWorld) -> None:
+    world.stage("o-1", content=b"very secret", content_type="text/plain")
+    world.queue.refuse_entries[world.row("o-1").body or ""] = (1, True)
+    world.deliver()
+    world.clock.advance(60)
+    world.sweep()
+    text = json.dumps([[line.event, line.fields] for line in world.telemetry.lines])
+    assert "published" in text
+    assert not any(word in text for word in ("very secret", str(world.row("o-1").payload_key), "payloads/"))
+    assert "very secret" not in repr(world.row("o-1"))
+
+
+def test_a_row_key_is_derived_from_the_destination_tenant_and_event_id() -> None:
+    key = tables.outbox_key(destination=DESTINATION, tenant_id=TENANT, id_hash=object_keys.id_hash("o-1"))
+    world = OutboxWorld()
+    assert world.stage("o-1") == key
+    assert world.row("o-1").event_type == EVENT_TYPE
+    assert not object_keys.is_name(tables.outbox_group_key(destination="a", group_id="g").partition("#")[0])
+
+
+Target = Enum("Target", {"INVOICES": "invoices"}, type=str)
+
+
+@pytest.mark.parametrize("fifo", [True, False])
+def test_an_enum_member_can_name_the_destination(fifo):
+    world = OutboxWorld(fifo=fifo)
+    outbox = world.outbox()
+    with outbox.transaction() as tx:
+        outbox.stage(event_of("o-1", group="g" if fifo else None), tx, destination=Target.INVOICES)
+    world.deliver()
+    assert world.row("o-1").state == "SENT"
+
+
+def test_a_row_whose_key_spells_the_enum_member_is_still_recognized():
+    world = OutboxWorld()
+    world.stage("o-1", outbox=world.outbox(destinations=["Target.INVOICES"]))  # the key that 0.21 stored
+    outbox = world.outbox()
+    with pytest.raises(AlreadyStaged), outbox.transaction() as tx:
+        outbox.stage(event_of("o-1"), tx, destination=Target.INVOICES)
+
+
+@pytest.mark.parametrize("first, second", [("auto", "never"), ("never", "auto")])
+def test_an_event_is_a_repeat_whether_it_travels_inline_or_in_s3(first, second):
+    world = OutboxWorld()
+    event = Event.json({"total": 12}, event_type=EVENT_TYPE, tenant_id=TENANT, message_id="o-1")
+
+    def stage(inline):
+        outbox = world.outbox(inline=inline)
+        with outbox.transaction() as tx:
+            return outbox.stage(event, tx)
+
+    assert (stage(first).claim is None) == (first == "auto")
+    with pytest.raises(AlreadyStaged):
+        stage(second)
+
+
+def test_a_transaction_commits_nothing_after_its_limit_was_caught():
+    world = OutboxWorld()
+    outbox = world.outbox()
+
+    def place_too_many():
+        with outbox.transaction() as tx:
+            outbox.stage(event_of("o-1"), tx)
+            for number in range(150):
+                with suppress(TransactionLimit):
+                    tx.put(ORDERS, {"pk": str(number)})
+
+    with pytest.raises(TransactionLimit):
+        place_too_many()
+    assert world.states() == []
+
+
+def test_with_a_transaction_for_each_event_a_repeat_drops_no_other_event():
+    world = OutboxWorld()
+    world.stage("o-1")
+    outbox = world.outbox()
+
+    def place(*orders):
+        with outbox.transaction() as tx:
+            for order in orders:
+                place_order(outbox, tx, order)
+
+    with pytest.raises(AlreadyStaged, match="each unrelated event its own transaction"):
+        place("o-2", "o-1", "o-3")
+    assert world.states() == ["PENDING"]
+    for order in ("o-2", "o-1", "o-3"):
+        with suppress(AlreadyStaged):
+            place(order)
+    assert world.states() == ["PENDING"] * 3
+
+
+# --- Transactions that append ---------------------------------------------------------------------------------------
+
+
+def test_appends_to_the_same_list_are_merged_into_one_write() -> None:
+    tx, table = Transaction(Deadline(ManualClock().runtime(), 60)), Table("t", partition_key="pk")
+    tx.append(table, {"pk": "a"}, "names", ["x"], most=5)
+    tx.append(table, {"pk": "b"}, "names", ["y"], most=5)
+    tx.append(table, {"pk": "a"}, "names", ["z"], most=5)
+    assert [write.values[":more"] for write in tx.writes] == [["x", "z"], ["y"]]
+    with pytest.raises(TransactionLimit, match="one item twice"):
+        tx.put(table, {"pk": "a"})
+
+
+def test_appending_to_a_list_attribute_counts_toward_the_transaction_size_limit() -> None:
+    tx, table = Transaction(Deadline(ManualClock().runtime(), 60)), Table("t", partition_key="pk")
+    for _ in range(39):
+        tx.append(table, {"pk": "a"}, "names", ["x" * 100_000], most=5)
+    with pytest.raises(TransactionLimit, match="bytes in one transaction"):
+        tx.append(table, {"pk": "a"}, "names", ["x" * 100_000], most=5)
+
+
+# --- Given transactions -----------------------------------------------------------------------------------------------
+# An outbox in DynamoDB stages only in its own open transactions.
+
+
+EVENT = event_of("o-1", payload=b"%PDF", content_type="application/pdf")
+
+
+@pytest.mark.parametrize("tx", [None, Session()], ids=["nothing", "session"])
+def test_stage_rejects_an_unsupported_transaction_before_uploading(tx):
+    world = OutboxWorld()
+    with pytest.raises(InvalidEvent, match=r"outbox\.transaction\(\).*store="):
+        world.outbox().stage(EVENT, tx)
+    assert world.faults.calls == []
+
+
+def test_stage_rejects_a_transaction_whose_block_has_ended():
+    world = OutboxWorld()
+    outbox = world.outbox()
+    with outbox.transaction() as tx:
+        pass
+    with pytest.raises(ValueError, match="would be lost"):
+        outbox.stage(EVENT, tx)
+    assert world.faults.calls == []
+
+
+def test_stage_async_needs_postgresql():
+    world = OutboxWorld()
+    outbox = world.outbox()
+    with outbox.transaction() as tx, pytest.raises(InvalidEvent, match=r"call outbox\.stage\("):
+        asyncio.run(outbox.stage_async(EVENT, tx))
+    assert world.faults.calls == []
+
+
+# --- Caught outages ---------------------------------------------------------------------------------------------------
+# An event is not lost in silence to an outage or a denial that the handler has caught.
+
+
+@pytest.mark.parametrize("failing_call", range(1, 9))
+def test_no_event_is_lost_if_the_handler_swallows_an_outage_while_staging_events_without_ids(monkeypatch, failing_call):
+    outbox = InMemoryOutbox()
+    calls = []
+    row_of = Outbox._row
+
+    def fail_once(*arguments):
+        calls.append(None)
+        if len(calls) == failing_call:
+            raise Unavailable("one outage")
+        return row_of(*arguments)
+
+    def handle(_, tx):
+        for number in range(20):
+            with suppress(Unavailable):
+                outbox.stage(Event.json(number, event_type="Counted", tenant_id="t-1"), tx)
+
+    monkeypatch.setattr(Outbox, "_row", fail_once)
+    assert len(run(handle).staged) == 20
+
+
+def denied():
+    return Mock(side_effect=PublishError("confidential")._with_aws_code("AccessDenied"))
+
+
+def test_a_denied_event_can_be_skipped_with_a_warning(monkeypatch):
+    world = OutboxWorld()
+    outbox = world.outbox()
+    with outbox.transaction() as tx:
+        outbox.stage(event_of("o-1"), tx)
+        monkeypatch.setattr(Producer, "prepare", denied())
+        with suppress(PublishError):
+            outbox.stage(event_of("o-2"), tx)
+    assert (world.states(), world.telemetry.events("warning")) == (["PENDING"], ["not staged: AccessDenied"])
+
+
+def test_an_uncaught_denial_puts_its_aws_code_in_the_reason():
+    world = Fakes()
+    sent = world.send()
+    world.deliver(world.consumer(lambda *_: denied()()))
+    assert world.row(sent).last_message.endswith(", AccessDenied")
+
+
+# --- Correlation IDs --------------------------------------------------------------------------------------------------
+# An event that a handler stages inherits the message's correlation ID.
+
+
+def billed(identity="bill-1", **fields):
+    return Event("Billed", tenant_id="t", message_id=identity, payload=b"same", **fields)
+
+
+def test_events_inherit_the_id_unless_they_have_their_own():
+    outbox = InMemoryOutbox()
+    events = [billed("a"), billed("b", correlation_id="own")]
+
+    def load(_, tx):
+        tx.load(["c"], lambda items, batch: outbox.stage(billed(items[0]), batch))
+
+    def stage(_, tx):
+        outbox.stage_many(events, tx)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(outbox.stage, billed("d"), tx).result()
+
+    staged = [event for handler in (stage, load) for event in run(handler, correlation_id="order-1").staged]
+    assert [event.correlation_id for event in staged] == ["order-1", "own", "order-1", "order-1"]
+    assert events[0].correlation_id is None
+
+
+def test_the_inherited_id_does_not_turn_a_duplicate_into_a_conflict():
+    outbox = InMemoryOutbox()
+    with outbox.transaction() as tx:
+        outbox.stage(billed(), tx)
+
+    def handle(_, tx):
+        with pytest.raises(AlreadyStaged):
+            outbox.stage(billed(), tx)
+
+    result = run(handle, correlation_id="order-1")
+    assert (result.attempts, result.error, outbox.staged[0].correlation_id) == (1, None, None)
+
+
+@pytest.mark.integration
+def test_in_postgresql_new_events_inherit_the_id_and_old_ones_stay_duplicates(database):
+    url = url_with_empty_table(database)
+    outbox = InMemoryOutbox(database=url)
+
+    def handle(message, tx):
+        with suppress(AlreadyStaged):
+            outbox.stage_many([billed(f"{message.event_type}-{number}") for number in (1, 2)], tx)
+
+    for event_type, correlation_id in (("Old", None), ("Old", "order-1"), ("New", "order-2")):
+        assert run(handle, event_type=event_type, correlation_id=correlation_id, database=url).dead_letters == {}
+    assert [event.correlation_id for event in outbox.staged] == [None, None, "order-2", "order-2"]
