@@ -29,7 +29,7 @@ from claim_check.errors import (
 from claim_check.handler.commit_checks import current_transaction, recording_refusals, refuse
 from claim_check.handler.futures import is_future, wait_for_futures_in
 from claim_check.handler.message import Message
-from claim_check.handler.signatures import FITTED, is_our_wrapper, takes_transaction
+from claim_check.handler.signatures import FITTED, fit_of, hides_model, is_our_wrapper
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.room import StartOver
@@ -50,6 +50,10 @@ _NOT_AN_ENTRY_POINT: Final = (
     "decorators such as @logger.inject_lambda_context and log with message.logger, or apply them to "
     "entry_point = claim_check.lambda_handler(handle). If the pipeline creates your function, keep its handler "
     'argument, and set pipeline.function.node.default_child.handler = "MODULE.entry_point"'
+)
+_HIDDEN_MODEL: Final = (
+    "{}: reads {} from a Message, because its decorator takes the message instead of the parsed payload. Fix: make "
+    "the decorator's wrapper take *args, or replace the decorator with a Router's middleware"
 )
 _RETURNED_FAILURES: Final = (
     "{}: returned batchItemFailures, so nothing was committed. Fix: raise the exception instead, so that the log shows "
@@ -266,7 +270,7 @@ def blocking(
     A coroutine function runs on the process's event loop. The wrapper only raises subclasses of `Exception`, apart
     from `SystemExit` and `KeyboardInterrupt`. It leaves an exception group whole, for the application's code to catch.
     ``in_iterators`` includes the work of a returned ``pool.map``. Turn it off if the application may still read that.
-    ``names`` lists the arguments of a handler that may leave out the last one, the transaction.
+    ``names`` lists the arguments that the wrapper takes, of which the handler gets what its signature asks for.
 
     Raises:
         InvalidSetting: The handler is a class or a generator function, or doesn't take ``names``.
@@ -274,7 +278,7 @@ def blocking(
     function = _function_of(handler)
     name = name_of(function)
     _check_runs_when_called(function, name)
-    passed = slice(None if not names or takes_transaction(handler, names, name) else -1)
+    fit = fit_of(handler, names, name)
     watch_for_forgotten_awaits()
 
     @wraps(handler, assigned=())  # a partial can have attributes of its own
@@ -284,10 +288,12 @@ def blocking(
         try:
             with recording_refusals(transaction):
                 deadline = getattr(transaction, "_deadline", None)
-                result = _finished(handler(*arguments[passed]), function, deadline, in_iterators=in_iterators)
+                result = _finished(handler(*fit(arguments)), function, deadline, in_iterators=in_iterators)
         except AttributeError as error:
             if error.name in _LAMBDA_CONTEXT and any(error.obj is argument for argument in arguments):
                 raise InvalidSetting(_NOT_AN_ENTRY_POINT.format(name, error.name)) from error
+            if isinstance(error.obj, Message) and names and hides_model(handler, name):
+                raise InvalidSetting(_HIDDEN_MODEL.format(name, error.name)) from error
             raise
         except (Exception, SystemExit, KeyboardInterrupt):
             raise

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.calling import blocking, check_claim, route_of
+from claim_check.handler.middleware import Middleware, checked, inside
 from claim_check.handler.signatures import HANDLE
 from claim_check.messages.event import id_text
 from claim_check.spec.object_keys import is_name
@@ -31,13 +32,26 @@ class Router:
 
 
         @router.on("OrderPlaced")
-        def place_order(message, tx): ...
+        def place_order(order: OrderPlaced, tx: Transaction) -> None: ...
 
     An event with no registered function is dead-lettered as `UnsupportedVersion` without downloading its payload.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, middleware: Sequence[Middleware] = ()) -> None:
+        """Create a router without routes.
+
+        Args:
+            middleware: Functions that take the `Message` and return a context manager, as those with
+                ``@contextmanager`` do. They enclose the parsing of the payload and each call of a handler, async or
+                not, and the first is outermost. They don't see duplicates or the commit. They can replace a handler's
+                error, but one that they suppress is raised again.
+
+        Raises:
+            InvalidSetting: An item of ``middleware`` is async, or is a generator function without ``@contextmanager``.
+        """
+        self._middleware = checked(middleware)
         self._routes: dict[str, Callable[..., Any]] = {}
+        self._calls: dict[str, Callable[[Message, Any], object]] = {}
         setattr(self, ROUTES, self._routes)
 
     def on(self, *event_types: str | Enum) -> Callable[[_Handler], _Handler]:
@@ -52,26 +66,26 @@ class Router:
 
         Raises:
             InvalidSetting: An event type is invalid or already has a handler, the function is a generator, or it
-                takes neither ``(message, tx)`` nor ``(message)``.
+                needs something other than the message, the transaction, and a model of the payload.
         """
         names: list[Any] = [id_text(event_type) for event_type in event_types]
         if not names or not all(isinstance(name, str) and is_name(name) for name in names):
             raise InvalidSetting(f'router.on: needs event types of {_NAME}. Fix: write @router.on("OrderPlaced")')
 
         def add(handler: _Handler) -> _Handler:
-            blocking(handler, HANDLE)  # rejects an unusable handler now, rather than at the first message
+            call = inside(self._middleware, blocking(handler, HANDLE, in_iterators=False))
             for name in dict.fromkeys(names):
                 if name in self._routes:
                     raise InvalidSetting(
                         f"router.on: {name} already has a handler. Fix: register one handler that calls both"
                     )
                 self._routes[name] = handler
+                self._calls[name] = call
             return handler
 
         return add
 
     def __call__(self, message: Message, tx: Any) -> object:
         """Call the handler registered for the message's event type."""
-        handler = blocking(route_of(self._routes, message.event_type), HANDLE, in_iterators=False)
-        check_claim(handler, message)
-        return handler(message, tx)
+        check_claim(route_of(self._routes, message.event_type), message)
+        return self._calls[message.event_type](message, tx)

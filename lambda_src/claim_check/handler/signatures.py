@@ -1,65 +1,132 @@
-"""Decides whether a handler takes the transaction, and rejects a handler that can't take its arguments."""
+"""Decides which arguments a handler gets, and rejects a handler that can't take them."""
 
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
+from operator import itemgetter
 from types import FunctionType, MethodType
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from claim_check.errors import InvalidSetting
-from claim_check.handler.message import Message
+from claim_check.handler.parameters import NAMES_OF_TX, Fit, fit_by_annotations
 
-Handler: TypeAlias = Callable[[Message, Any], object] | Callable[[Message], object]
-"""A function that takes a message and, optionally, a transaction, whose type depends on the inbox's database."""
+Handler: TypeAlias = Callable[[Any], object] | Callable[[Any, Any], object] | Callable[[Any, Any, Any], object]
+"""A function that takes the message, its parsed payload, or both, and optionally a transaction."""
 
 HANDLE: Final = ("message", "tx")
 APPLY_PUT: Final = ("change", "content", "tx")
 APPLY_DELETE: Final = ("change", "tx")
 
 FITTED: Final = "__claim_check_fitted__"
-"""The attribute of a wrapper that takes the transaction, and passes it on only if the handler does too."""
+"""The attribute of a wrapper that takes all arguments, and passes on those that the handler takes."""
 
-_NAMES_OF_TX: Final = frozenset({"tx", "_tx", "transaction"})
+_ALL: Final[Fit] = itemgetter(slice(None))
+_ALL_BUT_TX: Final[Fit] = itemgetter(slice(-1))
 
 
-def takes_transaction(handler: Callable[..., Any], names: tuple[str, ...], name: str) -> bool:
-    """Return whether to pass a handler all of the arguments in ``names``, rather than all but the last.
+class _Receiver(NamedTuple):
+    """The function that receives some of a handler's arguments by name, past any decorators that only pass them on."""
 
-    A decorator that takes the transaction in ``*args`` leaves that to the function inside it. But it may supply other
-    arguments, so the function inside an application's decorator is never rejected.
+    function: Callable[..., Any]
+    signature: inspect.Signature
+    is_decorated: bool
+
+
+def fit_of(handler: Callable[..., Any], names: tuple[str, ...], name: str) -> Fit:
+    """Return how to turn the arguments in ``names``, whose last is the transaction, into those that a handler takes.
+
+    A decorator may supply other arguments, so the function inside an application's decorator is never rejected for
+    the number of its parameters.
 
     Raises:
-        InvalidSetting: The handler can be called in neither way.
+        InvalidSetting: The handler's parameters can't be filled.
     """
-    is_decorated = False
-    while True:
-        if is_our_wrapper(handler) and hasattr(handler, FITTED):
-            return True
-        try:
-            signature = inspect.signature(handler, follow_wrapped=False)
-        except (TypeError, ValueError):  # some compiled functions have no signature
-            return True
-        inner = _undecorated(handler)
-        if inner is None or not _passes_on(signature, names):
-            break
-        is_decorated |= not is_our_wrapper(handler)
-        handler = inner
-    if inner is not None and (type(handler) is not FunctionType or hasattr(handler, "__signature__")):
-        is_decorated = True  # this may be a proxy, which shows the signature of the function inside it
-    bind = signature.bind_partial if is_decorated else signature.bind
+    receiver = _receiver_of(handler, len(names)) if names else None
+    if names == HANDLE and (fit := _typed_fit(handler, name)):
+        return fit
+    if receiver is None:
+        return _ALL
+    signature = receiver.signature
+    bind = signature.bind_partial if receiver.is_decorated else signature.bind
     if _binds(bind, names):
-        return True
-    if _binds(bind, names[:-1]) and _NAMES_OF_TX.isdisjoint(signature.parameters):
-        return False
-    if is_decorated:
-        return True
+        return _ALL
+    if _binds(bind, names[:-1]) and NAMES_OF_TX.isdisjoint(signature.parameters):
+        return _ALL_BUT_TX
+    if receiver.is_decorated:
+        return _ALL
     plain = [one.replace(annotation=one.empty, default=one.empty) for one in signature.parameters.values()]
     raise InvalidSetting(
         f"{name}: takes {inspect.Signature(plain)}. Fix: take ({', '.join(names)}), or ({', '.join(names[:-1])}) if "
         "it doesn't use the transaction, and give any other parameter a default"
     )
+
+
+def hides_model(handler: Callable[..., Any], name: str) -> bool:
+    """Return whether a decorator's wrapper gets the message, although the function inside it takes the payload."""
+    innermost = handler
+    while (inner := _undecorated(innermost)) is not None:
+        innermost = inner
+    with suppress(InvalidSetting):
+        return _typed_fit(handler, name) is None and _typed_fit(innermost, name) is not None
+    return False
+
+
+def _typed_fit(handler: Callable[..., Any], name: str) -> Fit | None:
+    """Read the annotations of the function that names the first argument.
+
+    If that's a decorator's wrapper, it gets the message, which it may parse itself. Its annotations say nothing,
+    because `functools.wraps` copied them from the function inside it.
+    """
+    receiver = _receiver_of(handler, 1)
+    if receiver is None:
+        return None
+    function = _plain_function(receiver.function)
+    if type(function) is FunctionType and hasattr(function, "__wrapped__") and not hasattr(function, "__signature__"):
+        return None
+    namespace = getattr(inspect.unwrap(function), "__globals__", {})
+    parameters = list(receiver.signature.parameters.values())
+    return fit_by_annotations(parameters, namespace, name, is_decorated=receiver.is_decorated)
+
+
+def _receiver_of(handler: Callable[..., Any], count: int) -> _Receiver | None:
+    """Find the function that names the first ``count`` arguments, or return None if it just takes them all."""
+    is_decorated = False
+    while not (is_our_wrapper(handler) and hasattr(handler, FITTED)):
+        try:
+            signature = _signature(handler)
+        except (TypeError, ValueError):  # some compiled functions have no signature
+            return None
+        inner = _undecorated(handler)
+        if inner is None or not _passes_on(signature, count):
+            # A proxy shows the signature of the function inside it.
+            may_be_proxy = type(handler) is not FunctionType or hasattr(handler, "__signature__")
+            return _Receiver(handler, signature, is_decorated or (inner is not None and may_be_proxy))
+        is_decorated |= not is_our_wrapper(handler)
+        handler = inner
+    return None
+
+
+def _signature(handler: Callable[..., Any]) -> inspect.Signature:
+    if sys.version_info >= (3, 14):  # which would otherwise fail on a name that's imported only for type checkers
+        from annotationlib import Format
+
+        return inspect.signature(handler, follow_wrapped=False, annotation_format=Format.FORWARDREF)
+    return inspect.signature(handler, follow_wrapped=False)
+
+
+def _plain_function(handler: Any) -> Any:
+    """Return the function behind a partial, a method, or a callable instance."""
+    if isinstance(handler, partial):
+        return _plain_function(handler.func)
+    if isinstance(handler, MethodType):
+        return handler.__func__
+    if not hasattr(handler, "__wrapped__") and isinstance(type(handler).__call__, FunctionType):
+        return type(handler).__call__
+    return handler
 
 
 def is_our_wrapper(handler: object) -> bool:
@@ -68,9 +135,9 @@ def is_our_wrapper(handler: object) -> bool:
     return module.startswith("claim_check.") and hasattr(handler, "__wrapped__")
 
 
-def _passes_on(signature: inspect.Signature, names: tuple[str, ...]) -> bool:
-    """Return whether the transaction would land in ``*args``, rather than in a parameter of its own."""
-    return any(one.kind is one.VAR_POSITIONAL for one in list(signature.parameters.values())[: len(names)])
+def _passes_on(signature: inspect.Signature, count: int) -> bool:
+    """Return whether the last of ``count`` arguments would land in ``*args``, rather than in a parameter of its own."""
+    return any(one.kind is one.VAR_POSITIONAL for one in list(signature.parameters.values())[:count])
 
 
 def _binds(bind: Callable[..., object], arguments: tuple[str, ...]) -> bool:

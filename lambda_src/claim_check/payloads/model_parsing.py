@@ -147,11 +147,11 @@ class _Parser:
         return f"payload: not a valid {title}: {'; '.join(shown)}"
 
 
-_parser: Final = lru_cache(maxsize=256)(_Parser)
+parser_of: Final = lru_cache(maxsize=256)(_Parser)
 
 
 def read_model(payload: Payload, model: Any) -> Any:
-    return _parser(model).read(payload)
+    return parser_of(model).read(payload)
 
 
 def _has_inexact_float(document: str) -> bool:

@@ -1,12 +1,15 @@
-"""`Router`: one handler for each event type."""
+"""`Router`: one handler for each event type, inside its middleware."""
 
+import asyncio
 import functools
-from dataclasses import replace
+from contextlib import asynccontextmanager, contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
 from enum import Enum, StrEnum
 
 import pytest
 
-from claim_check import Event, InvalidSetting, Router, Table, expecting
+from claim_check import Event, InvalidSetting, PermanentError, Router, Table, expecting
 from claim_check.errors import ErrorCode
 from claim_check.testing import run, run_batch
 from tests.support.harness import EVENT_TYPE
@@ -121,3 +124,127 @@ def test_an_enum_member_and_its_value_cannot_have_different_handlers(order):
 def test_an_enum_member_whose_value_is_no_event_type_is_rejected():
     with pytest.raises(InvalidSetting, match="needs event types"):
         Router().on(Kind.SPACED)(save)
+
+
+# --- Middleware -------------------------------------------------------------------------------------------------------
+
+TENANT = ContextVar("tenant")
+
+
+@dataclass
+class Order:
+    id: str
+
+
+def noting(name, steps):
+    @contextmanager
+    def middleware(message):
+        steps.append(f"{name} enters")
+        token = TENANT.set(message.tenant_id)
+        try:
+            yield
+        except Exception as error:
+            steps.append(f"{name} sees {type(error).__name__}")
+            raise
+        finally:
+            TENANT.reset(token)
+        steps.append(f"{name} leaves")
+
+    return middleware
+
+
+def enclosed(handler, *middleware):
+    own = Router(middleware=middleware)
+    own.on("Event")(handler)
+    return own
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_middleware_encloses_the_whole_handler_and_the_first_is_outermost(is_async):
+    steps = []
+
+    def handle(order: Order):
+        steps.append(f"{order.id} of {TENANT.get()}")
+
+    async def handle_later(order: Order):
+        await asyncio.to_thread(handle, order)
+
+    run(enclosed(handle_later if is_async else handle, noting("a", steps), noting("b", steps)), {"id": "o-1"})
+    assert steps == ["a enters", "b enters", "o-1 of tenant-1", "b leaves", "a leaves"]
+
+
+def test_middleware_encloses_the_parsing():
+    def handle(_order: Order): ...
+
+    steps = []
+    assert run(enclosed(handle, noting("a", steps)), {}).dead_lettered == "InvalidPayload"
+    assert steps == ["a enters", "a sees InvalidPayload"]
+
+
+def debit_without_credit(message, tx):
+    save(message, tx)
+    raise KeyError("credit")
+
+
+async def debit_without_credit_later(message, tx):
+    debit_without_credit(message, tx)
+
+
+@pytest.mark.parametrize("handler", [debit_without_credit, debit_without_credit_later])
+def test_a_suppressed_error_still_fails_the_attempt_and_reaches_outer_middleware(handler):
+    steps = []
+    result = run(enclosed(handler, noting("a", steps), lambda _: suppress(BaseException)), max_attempts=1)
+    assert (result.rows("calls"), result.dead_lettered, type(result.error)) == ([], "HandlerFailed", KeyError)
+    assert steps == ["a enters", "a sees KeyError"]
+
+
+def test_an_error_of_inner_middleware_cannot_be_suppressed_either():
+    @contextmanager
+    def audit(_message):
+        yield
+        raise KeyError("audit")
+
+    result = run(enclosed(save, lambda _: suppress(KeyError), audit), max_attempts=1)
+    assert (result.rows("calls"), result.dead_lettered) == ([], "HandlerFailed")
+
+
+def test_middleware_can_replace_an_error():
+    @contextmanager
+    def final(_message):
+        try:
+            yield
+        except KeyError as error:
+            raise PermanentError("no such account") from error
+
+    result = run(enclosed(debit_without_credit, final))
+    assert (result.rows("calls"), result.attempts, type(result.error)) == ([], 1, PermanentError)
+
+
+def test_a_paused_load_leaves_middleware_without_an_error_and_resumes():
+    def load(_message, tx):
+        tx.load(range(250), lambda numbers, tx: [tx.put(CALLS, {"id": str(number)}) for number in numbers])
+
+    steps = []
+    result = run(enclosed(load, noting("a", steps)), interruptions=2)
+    assert (result.error, len(result.rows("calls"))) == (None, 250)
+    assert len(steps) > 2
+    assert set(steps) == {"a enters", "a leaves"}
+
+
+def test_middleware_runs_for_neither_a_duplicate_nor_an_unrouted_event(world):
+    steps = []
+    event = Event("Event", tenant_id="acme", message_id="once", payload=b"")
+    run_batch(enclosed(save, noting("a", steps)), [event, event])
+    world.send()
+    world.deliver(world.consumer(enclosed(save, noting("b", steps))))
+    assert (steps, world.calls("open")) == (["a enters", "a leaves"], [])
+
+
+async def async_generator(_message):
+    yield
+
+
+@pytest.mark.parametrize("middleware", [[generator], [asynccontextmanager(async_generator)], [None], suppress])
+def test_middleware_that_gives_no_context_manager_is_rejected_at_once(middleware):
+    with pytest.raises(InvalidSetting, match=r"middleware.*Fix: .*@contextlib.contextmanager"):
+        Router(middleware=middleware)

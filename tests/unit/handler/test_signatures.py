@@ -1,11 +1,17 @@
-"""A handler may leave out its transaction, and one that can't take its arguments is rejected when it loads."""
+"""A handler gets what its signature asks for, and one that can't take its arguments is rejected when it loads."""
 
 # ruff: noqa: ARG005, PLW0108 - the lambdas' signatures are what's tested
+import __future__
+
+import sys
+from dataclasses import dataclass
 from functools import partial, wraps
+from typing import Annotated, Any, Protocol
 
 import pytest
+from pydantic import BaseModel, Field
 
-from claim_check import Event, InvalidSetting, Router, expecting
+from claim_check import Event, InvalidSetting, Message, Router, Table, Transaction, expecting
 from claim_check.testing import run, run_batch, run_ingest, run_uploads
 
 seen = []
@@ -106,3 +112,164 @@ def test_a_message_has_the_group_of_its_event(group):
         lambda message: seen.append(message.group_id), [Event("E", tenant_id="acme", payload=b"", group_id=group)]
     )
     assert seen == [group]
+
+
+# --- Typed handlers ---------------------------------------------------------------------------------------------------
+
+
+class Order(BaseModel):
+    id: str
+    lines: list[int] = []
+
+
+@dataclass
+class Refund:
+    id: str
+
+
+@dataclass
+class Unparsable:
+    client: Service
+
+
+class HasId(Protocol):
+    message_id: str
+
+
+def note(*arguments):
+    seen.append(" ".join(type(argument).__name__ for argument in arguments))
+
+
+def parsing(function):
+    return wraps(function)(lambda message, *rest: function(message.parse(Order), *rest))
+
+
+def parsing_by_the_same_name(function):
+    return wraps(function)(lambda a, tx: function(a.parse(Order), tx))
+
+
+def injecting(function):
+    return forwarding(function, Refund("mine"))
+
+
+def define(source, *, is_postponed=False):
+    """Return the `handle` that some source defines. If it ends in a signature, the function notes its arguments."""
+    known = [Annotated, Any, Field, HasId, Message, Order, Refund, Service, Transaction, Unparsable, expecting]
+    known += [forwarding, injecting, note, parsing, parsing_by_the_same_name, partial]
+    namespace = {"__name__": "shop", **{one.__name__: one for one in known}}
+    if source.endswith(")") and "note(" not in source:
+        source += ": note(*locals().values())"
+    flags = __future__.annotations.compiler_flag if is_postponed else 0
+    exec(compile(source, "shop.py", "exec", flags), namespace)  # noqa: S102 - the table's own text
+    return namespace["handle"]
+
+
+TYPED = {
+    "def handle(a: Order)": "Order",
+    "def handle(a: Refund, tx)": "Refund Transaction",
+    "async def handle(a: Order, b: Transaction)": "Order Transaction",
+    "def handle(a: Order, b)": "Order Transaction",
+    "def handle(a: Order, b, c)": "Order Message Transaction",
+    "def handle(a: Order, b, tx)": "Order Message Transaction",
+    "def handle(a: Order, message)": "Order Message",
+    "def handle(a: Order, b: Message)": "Order Message",
+    "def handle(a: Order, b: Transaction, c: Message)": "Order Transaction Message",
+    "def handle(a: Order, b: 'cc.Message', c: 'cc.sql.Transaction')": "Order Message Transaction",
+    "def handle(a: Order, tx=None)": "Order Transaction",
+    "def handle(a: Order, b: Refund = None)": "Order NoneType",
+    "def handle(a, b: Order)": "Message Order",
+    "def handle(a, b, c: Order)": "Message Transaction Order",
+    "def handle(tx, a: Order)": "Transaction Order",
+    "def handle(tx, a: Message)": "Transaction Message",
+    "def handle(message: Order)": "Order",
+    "def handle(a: Order | None)": "Order",
+    "def handle(a: dict[str, Refund | str])": "dict",
+    "def handle(a: Annotated[Order | Refund, Field(union_mode='left_to_right')])": "Order",
+    "@expecting(lambda _: None)\ndef handle(a: Order, tx)": "Order Transaction",
+    "@forwarding\nasync def handle(a: Order, message)": "Order Message",
+    "@injecting\ndef handle(a: Order, tx, b: Refund)": "Order Transaction Refund",
+    "def f(a: int, b: Order): note(a, b)\nhandle = partial(f, 1)": "int Order",
+    "class A:\n def f(self, a: Order, tx): note(a, tx)\nhandle = A().f": "Order Transaction",
+    "class A:\n def __call__(self, a: Order): note(a)\nhandle = A()": "Order",
+    # None of these asks the library for the payload.
+    "def handle(a: 'cc.Message', b: 'Tx')": "Message Transaction",
+    "def handle(a: Message | None, b: Any)": "Message Transaction",
+    "def handle(a: HasId)": "Message",
+    "def handle(message: dict)": "Message",
+    "def handle(a, tx: Refund)": "Message Transaction",
+    "def handle(a, b, c: Refund = None)": "Message Transaction NoneType",
+    "@injecting\ndef handle(a, b, c: Refund)": "Message Transaction Refund",
+    "@parsing\ndef handle(a: Order, tx)": "Order Transaction",
+    "@forwarding\n@parsing\ndef handle(a: Order)": "Order",
+    "@parsing_by_the_same_name\ndef handle(a: Order, tx)": "Order Transaction",
+}
+
+
+@pytest.mark.parametrize("wrap", [lambda handler: handler, routed], ids=["alone", "routed"])
+@pytest.mark.parametrize("is_postponed", [False, True], ids=["evaluated", "postponed"])
+@pytest.mark.parametrize("source", TYPED)
+def test_each_parameter_gets_what_its_annotation_asks_for(source, is_postponed, wrap):
+    result = run(wrap(define(source, is_postponed=is_postponed)), {"id": "o-1"})
+    assert (result.error, seen) == (None, [TYPED[source]])
+
+
+@pytest.mark.parametrize("is_postponed", [True] if sys.version_info < (3, 14) else [True, False])
+def test_message_and_transaction_may_be_imported_only_for_type_checkers(is_postponed):
+    run(define("def handle(a: Order, b: cc.Message, c: cc.Transaction)", is_postponed=is_postponed), {"id": "o-1"})
+    run(define("def handle(a: cc.Message, b: cc.Transaction)", is_postponed=is_postponed))
+    assert seen == ["Order Message Transaction", "Message Transaction"]
+
+
+@pytest.mark.parametrize("load", [run, routed])
+@pytest.mark.parametrize(
+    "source, text",
+    [
+        ("def handle(a: Order, b: Refund)", "`b` is a second model"),
+        ("def handle(a: Order, b: Service)", "nothing is passed for `b`"),
+        ("def handle(a: Order, message, tx, b)", "nothing is passed for `b`"),
+        ("def handle(a: Order, *, tx=None)", "nothing is passed for `tx`"),
+        ("def handle(a: 'Elsewhere', tx)", "`a` can't be resolved.* not under TYPE_CHECKING"),
+        ("def handle(a: list['Elsewhere'])", "`a` can't be resolved"),
+        ("def handle(a: dict, tx)", "`a` isn't Message, a pydantic 2 model, or a dataclass"),
+        ("def handle(a: list[Message])", "`a` isn't Message"),
+        ("def handle(a: Unparsable)", "pydantic can't parse the type of `a`"),
+    ],
+)
+def test_a_typed_signature_that_cannot_be_filled_is_rejected_when_it_loads(source, text, load):
+    with pytest.raises(InvalidSetting, match=f"handler shop:handle: .*{text}"):
+        load(define(source))
+
+
+def test_a_dataclass_is_rejected_when_it_loads_if_pydantic_is_missing(monkeypatch):
+    monkeypatch.setitem(sys.modules, "pydantic", None)
+    monkeypatch.delitem(sys.modules, "claim_check.payloads.model_parsing", raising=False)
+    with pytest.raises(InvalidSetting, match="Fix: add pydantic"):
+        routed(define("def handle(a: Refund)"))
+
+
+def test_a_payload_that_does_not_fit_is_dead_lettered_with_its_field():
+    result = run(define("def handle(a: Order)"), {"lines": [1]})
+    assert (result.dead_lettered, result.attempts, seen) == ("InvalidPayload", 1, [])
+    assert str(result.error) == "payload: not a valid Order: id: missing"
+
+
+def test_a_repeated_call_gets_the_payload_unchanged():
+    def handle(order: Order, tx):
+        order.lines.append(2)
+        tx.put(Table("orders", partition_key="id"), order.model_dump())
+
+    assert run(handle, {"id": "o-1", "lines": [1]}, crashes=1).rows("orders") == [{"id": "o-1", "lines": [1, 2]}]
+
+
+def test_a_decorator_that_passes_the_message_for_a_model_is_named_as_the_cause():
+    def place(order: Order, tx):
+        note(order.lines, tx)
+
+    hidden = wraps(place)(lambda message, tx: place(message, tx))
+    assert "Fix: make the decorator's wrapper take *args" in str(run(hidden, {"id": "o-1"}).error)
+    assert run(forwarding(place), {"id": "o-1"}).error is None
+
+
+def test_the_annotations_of_an_ingests_functions_ask_for_nothing():
+    run_ingest(define("def handle(a: Refund, b, c)"), print, ("a", b"1"))
+    assert "Refund" not in seen[0]

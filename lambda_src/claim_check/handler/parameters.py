@@ -1,0 +1,191 @@
+"""Reads from a handler's annotations which parameters get the parsed payload, the message, and the transaction."""
+
+from __future__ import annotations
+
+import re
+import typing
+from collections.abc import Callable, Sequence
+from enum import Enum
+from inspect import Parameter
+from types import SimpleNamespace, UnionType
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias
+
+from claim_check.errors import InvalidSetting
+from claim_check.handler.message import Message
+
+Fit: TypeAlias = Callable[[tuple[Any, ...]], Sequence[object]]
+"""Turns the arguments that the library has for a handler into those that the handler takes."""
+
+NAMES_OF_TX: Final = frozenset({"tx", "_tx", "transaction"})
+_NAMES_OF_MESSAGE: Final = frozenset({"message", "_message"})
+
+_UNRESOLVED: Final = (
+    "{name}: the annotation of `{parameter}` can't be resolved, so it's unknown whether that's the payload. Fix: "
+    "import or define the type above the handler, at the top level of its module, and not under TYPE_CHECKING"
+)
+_NOT_A_MODEL: Final = (
+    "{name}: the annotation of `{parameter}` isn't Message, a pydantic 2 model, or a dataclass. Fix: annotate it with "
+    "one of those. With Message, read the payload with a method such as json() or read()"
+)
+_TWO_MODELS: Final = "{name}: `{parameter}` is a second model. Fix: take one model, and give any other a default"
+_UNFILLED: Final = (
+    "{name}: nothing is passed for `{parameter}`. Fix: besides the payload, take only `message` and `tx`, by "
+    "position, and give any other parameter a default"
+)
+_NO_PYDANTIC: Final = "{name}: parsing `{parameter}` needs pydantic 2. Fix: add pydantic to your handler's requirements"
+_UNPARSABLE: Final = (
+    "{name}: pydantic can't parse the type of `{parameter}`. Fix: give its fields types that pydantic supports, and "
+    "define them above the handler"
+)
+
+
+class _Kind(Enum):
+    """What a parameter's name or annotation asks for."""
+
+    MESSAGE = "message"
+    TX = "tx"
+    PAYLOAD = "payload"
+    ANYTHING = "anything"
+    UNRESOLVED = "unresolved"
+    OTHER_CLASS = "other class"
+
+
+class _Wish(NamedTuple):
+    parameter: Parameter
+    kind: _Kind
+    annotation: Any
+
+
+def fit_by_annotations(
+    parameters: Sequence[Parameter], namespace: dict[str, Any], name: str, *, is_decorated: bool
+) -> Fit | None:
+    """Return how to call a handler whose annotations decide that, or None if it just takes the message first.
+
+    ``namespace`` has the globals of the handler's module. A decorator may supply or convert arguments, so a function
+    inside one isn't refused for what it lacks, and only one of its first two parameters can be the payload.
+
+    Raises:
+        InvalidSetting: A parameter can't be filled.
+    """
+    positional = [one for one in parameters if one.kind in {one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD}]
+    wishes = [_wish_of(one, namespace) for one in positional]
+    if not wishes:
+        return None
+    _check_first(wishes[0], name, is_decorated=is_decorated)
+    models = [wish for wish in wishes[: 2 if is_decorated else None] if wish.kind is _Kind.PAYLOAD]
+    is_message_later = any(wish.kind is _Kind.MESSAGE for wish in wishes[1:]) and wishes[0].kind is _Kind.TX
+    if not models and not is_message_later:
+        return None
+
+    kinds = _filled(wishes)
+    unfilled = [one for one in parameters[len(kinds) :] if _is_required(one) or one.name in NAMES_OF_TX]
+    if unfilled and not is_decorated:
+        is_model = any(wish.parameter is unfilled[0] for wish in models[1:])
+        raise InvalidSetting((_TWO_MODELS if is_model else _UNFILLED).format(name=name, parameter=unfilled[0].name))
+    places = [(_Kind.MESSAGE, _Kind.TX, _Kind.PAYLOAD).index(kind) for kind in kinds]
+    if _Kind.PAYLOAD not in kinds:
+        return lambda arguments: [arguments[place] for place in places]
+    model = _parsable(models[0], name)
+
+    def fit(arguments: tuple[Any, ...]) -> list[object]:
+        available = (*arguments, arguments[0].parse(model))  # parsed for each call, because a handler may change it
+        return [available[place] for place in places]
+
+    return fit
+
+
+def _check_first(wish: _Wish, name: str, *, is_decorated: bool) -> None:
+    """Refuse a first parameter that would get the message, although it seems to want the payload."""
+    if not _is_required(wish.parameter):
+        return
+    if wish.kind is _Kind.UNRESOLVED:
+        raise InvalidSetting(_UNRESOLVED.format(name=name, parameter=wish.parameter.name))
+    if wish.kind is _Kind.OTHER_CLASS and not is_decorated:
+        raise InvalidSetting(_NOT_A_MODEL.format(name=name, parameter=wish.parameter.name))
+
+
+def _filled(wishes: list[_Wish]) -> list[_Kind]:
+    """Return what the parameters get, up to the first that can't be filled.
+
+    Those that ask for nothing get the message and the transaction, in that order. A single one gets the message only
+    if it's the first parameter.
+    """
+    asked = {wish.kind for wish in wishes}
+    spare = [kind for kind in (_Kind.MESSAGE, _Kind.TX) if kind not in asked]
+    undecided = [wish for wish in wishes if wish.kind is _Kind.ANYTHING and _is_required(wish.parameter)]
+    if len(undecided) < len(spare) and wishes[0].kind is not _Kind.ANYTHING:
+        del spare[0]
+    kinds: list[_Kind] = []
+    for wish in wishes:
+        if wish.kind is _Kind.ANYTHING and _is_required(wish.parameter) and spare:
+            kinds.append(spare.pop(0))
+        elif wish.kind in {_Kind.MESSAGE, _Kind.TX, _Kind.PAYLOAD} and wish.kind not in kinds:
+            kinds.append(wish.kind)
+        else:
+            break
+    return kinds
+
+
+def _is_required(parameter: Parameter) -> bool:
+    is_variadic = parameter.kind in {parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD}
+    return parameter.default is parameter.empty and not is_variadic
+
+
+def _wish_of(parameter: Parameter, namespace: dict[str, Any]) -> _Wish:
+    """Resolve one annotation by itself, because `Message` and `Transaction` are often imported only for checkers."""
+    if parameter.name in NAMES_OF_TX:
+        return _Wish(parameter, _Kind.TX, None)
+    holder = SimpleNamespace(__annotations__={"it": parameter.annotation})
+    try:
+        annotation = typing.get_type_hints(holder, namespace, include_extras=True)["it"]
+    except Exception:  # noqa: BLE001 - an annotation can be any expression
+        return _Wish(parameter, _kind_in_text(str(parameter.annotation)), None)
+    kind = _kind_of(annotation)
+    if kind is _Kind.PAYLOAD and not _is_required(parameter):
+        kind = _Kind.OTHER_CLASS
+    if kind in {_Kind.ANYTHING, _Kind.OTHER_CLASS} and parameter.name in _NAMES_OF_MESSAGE:
+        kind = _Kind.MESSAGE
+    return _Wish(parameter, kind, annotation)
+
+
+def _kind_in_text(annotation: str) -> _Kind:
+    if re.search(r"\bMessage\b", annotation):
+        return _Kind.MESSAGE
+    return _Kind.TX if re.search(r"Transaction\b", annotation) else _Kind.UNRESOLVED
+
+
+def _kind_of(annotation: Any) -> _Kind:
+    annotation = getattr(annotation, "__value__", annotation)  # of a `type` statement
+    origin, members = typing.get_origin(annotation), typing.get_args(annotation)
+    if origin is Annotated:
+        return _kind_of(members[0])
+    kinds = {_kind_of(member) for member in members}
+    if origin in {typing.Union, UnionType}:
+        return next(kind for kind in _Kind if kind in kinds)
+    if _Kind.PAYLOAD in kinds:  # such as list[Order]
+        return _Kind.PAYLOAD
+    return _kind_of_class(origin or annotation)
+
+
+def _kind_of_class(kind: object) -> _Kind:
+    if not isinstance(kind, type) or kind in {Any, object, Parameter.empty} or getattr(kind, "_is_protocol", False):
+        return _Kind.ANYTHING
+    if issubclass(kind, Message):
+        return _Kind.MESSAGE
+    if kind.__module__.startswith("claim_check.") and kind.__name__.endswith("Transaction"):  # each store has its own
+        return _Kind.TX
+    is_model = hasattr(kind, "model_validate_json") or hasattr(kind, "__dataclass_fields__")
+    return _Kind.PAYLOAD if is_model else _Kind.OTHER_CLASS
+
+
+def _parsable(wish: _Wish, name: str) -> Any:
+    """Return a parameter's model, after preparing its parser, so that a mistake shows when the handler loads."""
+    try:
+        from claim_check.payloads.model_parsing import parser_of  # pydantic is optional
+    except ImportError as error:
+        raise InvalidSetting(_NO_PYDANTIC.format(name=name, parameter=wish.parameter.name)) from error
+    try:
+        parser_of(wish.annotation)
+    except Exception as error:
+        raise InvalidSetting(_UNPARSABLE.format(name=name, parameter=wish.parameter.name)) from error
+    return wish.annotation
