@@ -220,9 +220,10 @@ def inbox_open_shards(consumer: str) -> list[str]:
 
 # --- Outbox ---------------------------------------------------------------------------------------------------------
 
-OutboxState = Literal["PENDING", "SENT", "FAILED", "DISCARDED"]
+OutboxState = Literal["SCHEDULED", "PENDING", "SENT", "FAILED", "DISCARDED"]
 """The state of an outbox row.
 
+- ``SCHEDULED``: The row is committed with a delay. The sweep makes it ``PENDING`` when it's due.
 - ``PENDING``: The row is committed, and its message is waiting to be sent.
 - ``SENT``: The queue accepted the message.
 - ``FAILED``: The message wasn't sent, and needs an operator's attention.
@@ -252,6 +253,24 @@ def outbox_open_shard(key: str) -> str:
 
 def outbox_open_shards() -> list[str]:
     return [str(shard) for shard in range(OPEN_SHARDS)]
+
+
+def outbox_due_shard(key: str) -> str:
+    """Return a scheduled row's partition in the index. Hashing a FIFO group's key keeps the group's rows together.
+
+    These partitions are separate, because 0.22 counts every unknown state in the others as a failed row.
+    """
+    return f"due-{outbox_open_shard(key)}"
+
+
+def outbox_due_shards() -> list[str]:
+    return [f"due-{shard}" for shard in outbox_open_shards()]
+
+
+def due_order(due_at: float, staged_at: float) -> str:
+    """Return a scheduled row's sort key in the index. Its times have a fixed width, so that they sort correctly."""
+    times = (datetime.fromtimestamp(seconds, UTC) for seconds in (due_at, staged_at))
+    return "#".join(["SCHEDULED", *(f"{time:%Y-%m-%dT%H:%M:%S.%fZ}" for time in times)])
 
 
 # --- Ledger ---------------------------------------------------------------------------------------------------------
