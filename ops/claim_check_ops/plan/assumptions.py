@@ -94,6 +94,17 @@ CLAIM_LOG_BYTES: Final = 190
 CUSTOM_METRICS: Final = 9
 """The number of custom metrics that the producer and consumer emit when nothing fails."""
 
+DELAYED_ROW_WRITES: Final = 3 + 4 + 2 + 2
+"""The write units for each KiB of a delayed event's outbox row, which is staged, released, leased, and sent."""
+
+DELAYED_FIFO_ROW_WRITES: Final = 3 + 4 + 3
+"""The same for a FIFO queue, where the group is leased instead of the row, and a transaction records the send."""
+
+OUTBOX_GROUP_WRITES: Final = 2 + 1 + 2 + 1
+"""The write units for a FIFO group's item, which gains the row, is leased, loses the row, and is released."""
+
+SWEEP_SECONDS: Final = 60
+
 # --- Sizes of messages and rows, with UUIDs as ids ------------------------------------------------------------------
 
 SMALL_PAYLOAD_BYTES: Final = 1000
@@ -118,6 +129,13 @@ KEPT_ENVELOPE_BYTES: Final = 170
 COMPRESSED_KEPT_BYTES: Final = 220
 COMPRESSED_KEPT_SHARE: Final = 0.275
 """A compressed message copy takes `COMPRESSED_KEPT_BYTES` plus this fraction of its inline payload's size."""
+
+OUTBOX_ROW_BYTES: Final = 900
+"""The size of an unsent outbox row, excluding its inline payload or its claim."""
+
+OUTBOX_CLAIM_BYTES: Final = 500
+
+SENT_OUTBOX_ROW_BYTES: Final = 550
 
 JSON_COMPRESSION_RATIO: Final = 5
 """The factor by which gzip shrinks a large JSON document."""

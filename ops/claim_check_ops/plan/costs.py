@@ -35,6 +35,7 @@ def costs(work: Workload) -> dict[str, float]:
         "SQS and SNS": _messaging(work),
         "Lambda": invocations * (usd["Lambda request"] + gb_seconds * usd["Lambda GB-second"]),
         "DynamoDB": work.consumers * dynamodb_cost(units.writes(work), units.row_bytes(work), work.retention_days),
+        **({"outbox": _outbox(work)} if work.delay else {}),
         "logs": log_bytes / GIB * usd["CloudWatch Logs GB"],
         "X-Ray": work.consumers * units.traces(work) * usd["X-Ray trace"],
         "alarms and metrics": _monitoring_per_month(work) / (work.rate * MONTH_SECONDS),
@@ -50,6 +51,12 @@ def dynamodb_cost(write_units: float, row_bytes: float, days: float) -> float:
     usd: dict[str, float] = AWS["usd"]
     stored = gb_months(row_bytes + assumed.ITEM_OVERHEAD_BYTES, days)
     return write_units * usd["DynamoDB write"] + stored * usd["DynamoDB GB-month with backups"]
+
+
+def _outbox(work: Workload) -> float:
+    """Return the cost of a delayed event's row. While it waits, the index holds a second copy of it."""
+    waiting = 2 * dynamodb_cost(0, units.outbox_row_bytes(work), work.delay / DAY_SECONDS)
+    return waiting + dynamodb_cost(units.delayed_writes(work), assumed.SENT_OUTBOX_ROW_BYTES, work.retention_days)
 
 
 def _messaging(work: Workload) -> float:
@@ -100,7 +107,8 @@ def retention_advice(work: Workload) -> str:
 
 
 def _short_retention_days(work: Workload) -> int:
-    return assumed.SHORT_RETENTION_DAYS if work.consumers == 1 else assumed.SHORT_TOPIC_RETENTION_DAYS
+    days = assumed.SHORT_RETENTION_DAYS if work.consumers == 1 else assumed.SHORT_TOPIC_RETENTION_DAYS
+    return days + work.outbox_days
 
 
 def _changes(work: Workload) -> Iterator[tuple[str, str, Workload]]:
@@ -111,7 +119,8 @@ def _changes(work: Workload) -> Iterator[tuple[str, str, Workload]]:
     yield f"shorten the retention to {days} days", "fixes take under 3 days", replace(work, retention_days=days)
     yield "set keep_messages=False", "you never rerun events", replace(work, keep_messages=False)
     yield "set tracing=False", "you don't need traces", replace(work, tracing=False)
-    yield "use publish_batch", "you send 10 at a time", replace(work, publish_batch=SQS_MAX_BATCH_ENTRIES)
+    if not work.delay:  # the outbox's sweep does the sending
+        yield "use publish_batch", "you send 10 at a time", replace(work, publish_batch=SQS_MAX_BATCH_ENTRIES)
     yield from _batch_changes(work)
 
 

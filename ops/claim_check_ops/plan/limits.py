@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
-from claim_check.dynamodb.message_compression import WRITE_UNIT_BYTES
 from claim_check.spec.limits import DAY_SECONDS, DEFAULT_RETENTION_SECONDS
 from claim_check.spec.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
@@ -31,11 +30,6 @@ _FAILURE_INDEX_WRITES: Final = 48
 
 _OUTBOX_INDEX_WRITES: Final = 3
 """An outbox row's index entry is written when the row is staged, leased, and sent."""
-
-_OUTBOX_ROW_BYTES: Final = 900
-"""The size of a pending outbox row, excluding its inline payload or its claim."""
-
-_OUTBOX_CLAIM_BYTES: Final = 500
 
 _RECONCILED_PER_DAY: Final = 29_000_000
 """48 invocations of 810 seconds, with 0.29 of a vCPU, at 0.39 CPU seconds for 1,000 objects and one inbox."""
@@ -107,10 +101,10 @@ def warnings(work: Workload) -> list[str]:
 
 
 def _dynamodb(work: Workload) -> Iterator[str]:
-    row_units = work.inline * _outbox_units(work.inline_bytes) + work.in_s3 * _outbox_units(_OUTBOX_CLAIM_BYTES)
+    row_units = units.outbox_row_units(work)
     staged = _INDEX_WRITE_UNITS / (_OUTBOX_INDEX_WRITES * row_units)
     if work.rate > staged:
-        has_large_rows = work.inline and _outbox_units(work.inline_bytes) > _outbox_units(_OUTBOX_CLAIM_BYTES)
+        has_large_rows = row_units > units.outbox_row_units(replace(work, inline=0))
         fix = "lower inline_limit, or use several outboxes" if has_large_rows else "use several outboxes"
         yield (
             f"If you use a DynamoDB outbox, it throttles your own transactions above about {_rounded(staged)} events "
@@ -173,10 +167,6 @@ def _stack(work: Workload) -> Iterator[str]:
             f"A stack holds {_PIPELINES_IN_STACK} pipelines, or {_PIPELINES_WITH_DASHBOARD_STACK} if their dashboards "
             "are in a second stack. Fix: put any more in another stack."
         )
-
-
-def _outbox_units(payload_bytes: float) -> int:
-    return math.ceil((_OUTBOX_ROW_BYTES + payload_bytes) / WRITE_UNIT_BYTES)
 
 
 def _rounded(number: float) -> str:

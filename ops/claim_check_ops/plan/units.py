@@ -32,6 +32,30 @@ def sends(work: Workload) -> float:
     return _billed_requests(work, work.publish_batch)
 
 
+# --- A DynamoDB outbox ----------------------------------------------------------------------------------------------
+
+
+def outbox_row_bytes(work: Workload) -> float:
+    """Return the average size of an unsent row."""
+    return assumed.OUTBOX_ROW_BYTES + work.inline * work.inline_bytes + work.in_s3 * assumed.OUTBOX_CLAIM_BYTES
+
+
+def outbox_row_units(work: Workload) -> float:
+    """Return the average write units for one write of an unsent row."""
+    inline, claim = (
+        math.ceil((assumed.OUTBOX_ROW_BYTES + size) / WRITE_UNIT_BYTES)
+        for size in (work.inline_bytes, assumed.OUTBOX_CLAIM_BYTES)
+    )
+    return work.inline * inline + work.in_s3 * claim
+
+
+def delayed_writes(work: Workload) -> float:
+    """Return the write units per delayed event, including those for the outbox's index."""
+    if work.groups:
+        return assumed.DELAYED_FIFO_ROW_WRITES * outbox_row_units(work) + assumed.OUTBOX_GROUP_WRITES
+    return assumed.DELAYED_ROW_WRITES * outbox_row_units(work)
+
+
 # --- Each consumer --------------------------------------------------------------------------------------------------
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_RESERVE_BYTES
+from claim_check.spec.limits import DAY_SECONDS, DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_RESERVE_BYTES
 from claim_check_ops.plan import assumptions as assumed
 
 
@@ -18,7 +18,11 @@ def fits_inline(payload: float) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Workload:
-    """The inputs of an estimate. ``publish_batch`` is per publish call; with ``full_batches``, Lambda waits for one."""
+    """The inputs of an estimate.
+
+    ``publish_batch`` is per publish call. With ``full_batches``, Lambda waits for one. ``delay`` is how many seconds
+    each event waits in a DynamoDB outbox, or 0 if there's no outbox.
+    """
 
     rate: float
     payload: float
@@ -34,6 +38,12 @@ class Workload:
     tracing: bool = True
     publish_batch: int = 1
     full_batches: bool = False
+    delay: float = 0
+
+    @property
+    def outbox_days(self) -> int:
+        """The days that an outbox adds to the retention: its ``max_delay``, and one for its own ``before_send``."""
+        return 1 + int(self.delay // DAY_SECONDS) if self.delay else 0
 
     @property
     def in_s3(self) -> float:

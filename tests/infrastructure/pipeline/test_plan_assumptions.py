@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from aws_cdk import Duration
 from aws_cdk import aws_sns as sns
+from typer.testing import CliRunner
 
-from claim_check_cdk import ClaimCheckPipeline, RetentionTerms
+from claim_check_cdk import ClaimCheckPipeline, Outbox, RetentionTerms
+from claim_check_ops.cli import app
 from claim_check_ops.plan import assumptions as assumed
 from docs import generate_costs
 from tests.support.templates import make_stack
@@ -29,3 +33,12 @@ def test_plan_command_assumes_the_payload_retention_that_a_short_lived_pipeline_
     assert pipeline.bucket.retention_plan().days == assumed.SHORT_RETENTION_DAYS  # type: ignore[attr-defined]
     pipeline.subscribe(sns.Topic(stack, "Topic"))
     assert pipeline.bucket.retention_plan().days == assumed.SHORT_TOPIC_RETENTION_DAYS  # type: ignore[attr-defined]
+
+
+@pytest.mark.parametrize("hours", [1, 24, 36, 720])
+def test_the_assumed_retention_with_a_delay_matches_an_outboxs_destination(hours: int) -> None:
+    stack = make_stack()
+    pipeline = ClaimCheckPipeline(stack, "Reminders")
+    Outbox(stack, "Outbox", destinations={"reminders": pipeline}, max_delay=Duration.hours(hours))
+    printed = CliRunner().invoke(app, ["plan", "--json", "--rate", "1", "--delay", f"{hours}h"]).stdout
+    assert json.loads(printed)["retentionDays"] == pipeline.bucket.retention_plan().days  # type: ignore[attr-defined]

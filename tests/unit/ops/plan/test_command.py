@@ -48,6 +48,16 @@ def test_ranges_are_counted_from_the_size_at_which_the_function_uses_them(
     assert found["usdPerMillionMessages"]["S3 requests"] == pytest.approx(5 + gets * 0.4)
 
 
+def test_a_delay_adds_the_outbox_row_and_lengthens_the_retention() -> None:
+    plain, delayed = (planned(f"--rate 2 --payload 500B {delay}") for delay in ("", "--delay 30d"))
+    assert "outbox" not in plain["usdPerMonth"]
+    assert (plain["retentionDays"], delayed["retentionDays"]) == (39, 70)
+    gib_days = (2 * 1500 * 30 + 650 * 70) * 1e6 / 1024**3  # the waiting row and its index entry, then the sent row
+    stored = gib_days * 24 / 730 * 0.45
+    assert delayed["usdPerMillionMessages"]["outbox"] == pytest.approx(2 * 11 * 0.625 + stored, abs=0.01)
+    assert delayed["usdPerMonth"]["DynamoDB"] > plain["usdPerMonth"]["DynamoDB"]
+
+
 def test_inline_payloads_have_no_s3_costs_or_limits() -> None:
     found = planned("--rate 10 --inline 1")
     assert found["storedBytes"] == found["usdPerMonth"]["S3 storage"] == found["usdPerMonth"]["S3 requests"] == 0
