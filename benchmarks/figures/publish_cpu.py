@@ -81,10 +81,9 @@ def publish_in_a_loop() -> None:
 
 def invoke_in_a_loop() -> None:
     """Invoke a `ProducerFunction`'s entry point repeatedly, with one event each time."""
-    entry = handlers.wired("producer")
     for _ in range(CALLS):
         context: Any = SimpleNamespace(aws_request_id=str(uuid.uuid4()))
-        entry({"tenantId": "bench", "eventType": "Measured", "payload": {"text": "x" * 1000}}, context)
+        handlers.producer({"tenantId": "bench", "eventType": "Measured", "payload": {"text": "x" * 1000}}, context)
 
 
 def _beside_fanferro(stand: Stand, environment: dict[str, str]) -> Figure:

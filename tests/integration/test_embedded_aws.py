@@ -96,7 +96,7 @@ def test_parent_environment_does_not_leak_into_functions(assembly: Path, monkeyp
     monkeypatch.setenv("AWS_PROFILE_OF_SOMEBODY", "x")
     with EmbeddedAws() as aws:
         printed = send(aws, deploy_assembly(aws, assembly)["Scratch"], "hello")
-    assert "AWS_ENDPOINT_URL" in printed["environment"]
+    assert {"AWS_ENDPOINT_URL", "_HANDLER"} <= set(printed["environment"])
     assert not {"LEAKED_SECRET", "AWS_PROFILE_OF_SOMEBODY"} & set(printed["environment"])
 
 

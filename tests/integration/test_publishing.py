@@ -8,7 +8,6 @@ import io
 import json
 import uuid
 from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
@@ -17,7 +16,7 @@ import boto3
 import pytest
 from fastapi.testclient import TestClient
 
-from claim_check import Claim, Event, Inline, PayloadConflict, Published, handlers
+from claim_check import Claim, Event, Inline, PayloadConflict, Published
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
 from claim_check.messages import envelope_codec
@@ -29,6 +28,7 @@ from claim_check.settings import ProducerSettings
 from claim_check_ops.local import EmbeddedAws
 from tests.support.examples import load
 from tests.support.fakes.telemetry import RecordedTelemetry
+from tests.support.lambda_runtime import new_entry_point
 
 pytestmark = pytest.mark.integration
 
@@ -131,13 +131,12 @@ class Context:
 
 
 @pytest.fixture
-def configured(world: RecordedProducer, monkeypatch: pytest.MonkeyPatch) -> Iterator[RecordedProducer]:
+def configured(world: RecordedProducer, monkeypatch: pytest.MonkeyPatch) -> RecordedProducer:
     monkeypatch.setenv("CLAIM_CHECK_BUCKET", world.bucket)
     monkeypatch.setenv("CLAIM_CHECK_QUEUE_URL", world.queue_url)
     monkeypatch.setenv("CLAIM_CHECK_BEFORE_SEND_SECONDS", "3600")
     monkeypatch.setattr("claim_check.aws.wiring.shared", lambda: Clients(boto3.Session()))
-    yield world
-    vars(handlers).pop("producer", None)
+    return world
 
 
 def test_producer_function_publishes_and_returns_the_result(
@@ -146,8 +145,9 @@ def test_producer_function_publishes_and_returns_the_result(
     monkeypatch.setenv("POWERTOOLS_METRICS_DISABLED", "false")  # this process isn't Lambda
     base = {"tenantId": "t-1", "eventType": "DocumentUploaded"}
     context = cast("Any", Context())
-    inline = handlers.producer(base | {"payload": {"a": 1}}, context)
-    claim = handlers.producer(base | {"payloadBase64": base64.b64encode(b"%PDF").decode()}, context)
+    function = new_entry_point("producer")
+    inline = function(base | {"payload": {"a": 1}}, context)
+    claim = function(base | {"payloadBase64": base64.b64encode(b"%PDF").decode()}, context)
     json.dumps([inline, claim])
     assert (inline["delivery"], claim["delivery"], claim["contentLength"]) == ("inline", "claim", 4)
     assert (inline["messageId"], claim["messageId"]) == ("request-1", "request-1")

@@ -3,6 +3,7 @@
 See https://docs.aws.amazon.com/lambda/latest/dg/runtimes-api.html.
 """
 
+import importlib.util
 import json
 import queue
 import subprocess
@@ -32,6 +33,14 @@ _IN_THE_RUNTIME = (
     *("boto3", "botocore", "jmespath", "python-dateutil", "s3transfer", "six", "urllib3"),
 )
 """The packages that Lambda provides besides the standard library. They don't include awscrt."""
+
+
+def new_entry_point(name: str) -> Any:
+    """Import a private copy of `claim_check.handlers` into this process, and return one of its entry points."""
+    spec = importlib.util.find_spec("claim_check.handlers")
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return getattr(module, name)
 
 
 @dataclass(frozen=True)

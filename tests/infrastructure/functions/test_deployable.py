@@ -41,7 +41,7 @@ def names(prefix, count):
 
 
 def test_every_lambda_entry_point_has_a_settings_class_to_check():
-    assert set(SETTINGS_OF_ENTRY_POINTS) == {f"claim_check.handlers.{name}" for name in handlers._WIRED_BY}
+    assert set(SETTINGS_OF_ENTRY_POINTS) == {f"claim_check.handlers.{name}" for name in handlers._SETUPS}
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,12 @@ from functools import cache, partial
 import boto3
 from botocore.exceptions import ClientError
 
-from claim_check import Condition, Table, errors, handlers
+from claim_check import Condition, Table, errors
 from claim_check.aws import webhooks
 from claim_check.messages.envelope_codec import decode
 from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
 from claim_check.webhooks import https
+from tests.support.lambda_runtime import new_entry_point
 from tests.support.simulation.clock import MINUTE
 from tests.support.simulation.functions import Invocation
 from tests.support.simulation.hangs import Hangs
@@ -52,7 +53,7 @@ def handler_crashes(scene):
 
     def invoke_new_process(event, context):
         try:
-            return handlers.wired("consumer")(event, context)
+            return new_entry_point("consumer")(event, context)
         except SystemExit as error:
             raise RuntimeError("Runtime exited") from error
 

@@ -8,7 +8,7 @@ import uuid
 from dataclasses import dataclass
 from types import SimpleNamespace
 
-from claim_check import handlers
+from tests.support.lambda_runtime import new_entry_point
 from tests.support.simulation.clock import DAY
 
 _STREAM_RETENTION = DAY
@@ -70,9 +70,10 @@ class Function:
             get_remaining_time_in_millis=lambda: self.remaining_seconds() * 1000,
         )
         # Lambda's own variables would make all simulated functions share the notes that a consumer keeps in /tmp.
-        with self._account.process({"POWERTOOLS_METRICS_DISABLED": "false"} | self.variables):
+        variables = {"POWERTOOLS_METRICS_DISABLED": "false", "_HANDLER": f"claim_check.handlers.{self.entry_point}"}
+        with self._account.process(variables | self.variables):
             try:
-                self._handler = self._handler or handlers.wired(self.entry_point)
+                self._handler = self._handler or new_entry_point(self.entry_point)
                 invocation.response = self._handler(event, context)
             except Exception as error:  # noqa: BLE001 - Lambda reports any error
                 invocation.error = error

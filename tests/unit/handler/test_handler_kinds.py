@@ -20,7 +20,6 @@ import claim_check
 from claim_check import Message, PermanentError, Transaction, expecting
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.errors import Conflict, ErrorCode, InvalidSetting
-from claim_check.handlers import of_queue
 from claim_check.ingest import ObjectChange
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim
@@ -172,15 +171,15 @@ def test_lambda_handler_reports_missing_settings_on_invocation_rather_than_on_im
 
 @pytest.mark.medium
 def test_lambda_handler_imports_the_same_modules_as_the_built_in_entry_point() -> None:
-    def loaded(program: str) -> set[str]:
+    def loaded(program: str, **variables: str) -> set[str]:
         command = [sys.executable, "-c", f"import sys, claim_check.handlers; {program}; print(*sys.modules)"]
-        environment = {**os.environ, **ENVIRONMENT, "AWS_DEFAULT_REGION": "us-east-1"}
+        environment = {**os.environ, **ENVIRONMENT, **variables, "AWS_DEFAULT_REGION": "us-east-1"}
         done = subprocess.run(command, check=True, capture_output=True, text=True, env=environment)
         return set(done.stdout.split())
 
     own = loaded("claim_check.lambda_handler(print)")
     assert "botocore.client" in own, "wired before the first invocation"
-    assert own == loaded("claim_check.handlers.consumer")
+    assert own == loaded("pass", _HANDLER="claim_check.handlers.consumer")
 
 
 # --- Errors -----------------------------------------------------------------------------------------------------------
@@ -397,9 +396,10 @@ def test_garbage_collection_is_paused_only_during_a_lambda_cold_start(
     monkeypatch.setattr(gc, "freeze", lambda: None)
     enabled = list[bool]()
 
-    def make() -> None:
+    def make(*_: object, **__: object) -> None:
         enabled.append(gc.isenabled())
         raise ImportError
 
-    of_queue(make, None)
+    monkeypatch.setattr(ConsumerSettings, "from_environment", make)
+    claim_check.lambda_handler()
     assert [*enabled, gc.isenabled()] == [not in_lambda, True]

@@ -27,21 +27,26 @@ class Watch:
     find_spec = staticmethod(lambda name, *_: tried.add(name.partition(".")[0]))
 sys.meta_path.insert(0, Watch)
 import claim_check.handlers
-getattr(claim_check.handlers, sys.argv[1])
 import botocore.client, botocore.session
 count = lambda kind: sum(issubclass(type(one), kind) for one in gc.get_objects())
 packages = [name for name, module in sys.modules.items() if name.count('.') == 1 and getattr(module, '__path__', [])]
 print(json.dumps([sorted(tried), packages, count(botocore.session.Session), count(botocore.client.BaseClient)]))
 """
+OF_CONSUMER = {"consume", "dynamodb", "handler", "inbox", "sharing"}
 
 
 @pytest.mark.parametrize(
-    "function, own_packages",
-    [("consumer", {"consume", "dynamodb", "handler", "inbox", "sharing"}), ("producer", {"publish"})],
+    "variable, function, own_packages",
+    [
+        ("_HANDLER", "consumer", OF_CONSUMER),
+        ("_HANDLER", "producer", {"publish"}),
+        pytest.param("ORIG_HANDLER", "consumer", OF_CONSUMER, id="wrapped"),
+    ],
 )
-def test_a_cold_start_makes_one_session_and_imports_only_the_core(function, own_packages) -> None:
-    environment = Stand.bare_environment() | VARIABLES | {"DOCUMENTS_TABLE": "documents"}
-    command = [sys.executable, "-c", PROGRAM, function]
+def test_a_cold_start_makes_one_session_and_imports_only_the_core(variable, function, own_packages) -> None:
+    names = {"_HANDLER": "wrapper.handler"} | {variable: f"claim_check.handlers.{function}"}
+    environment = Stand.bare_environment() | VARIABLES | names | {"DOCUMENTS_TABLE": "documents"}
+    command = [sys.executable, "-c", PROGRAM]
     done = subprocess.run(command, check=True, capture_output=True, text=True, env=environment)
     tried, packages, sessions, clients = json.loads(done.stdout)
     assert clients >= 2, "the function was wired"

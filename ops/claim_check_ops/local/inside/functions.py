@@ -131,6 +131,12 @@ def separate_streams(runtime: Any) -> None:
     _edit_script(runtime, _PREPARE, _STREAM_CHANGES)
 
 
+def name_the_handler(runtime: Any) -> None:
+    """Set ``_HANDLER``, as Lambda does. Without it, the library's setup would wait for the first invocation."""
+    update = "    os.environ.update(env)\n"
+    _edit_script(runtime, "", {update: update + '    os.environ["_HANDLER"] = f"{module_name}.{handler_name}"\n'})
+
+
 def _edit_script(runtime: Any, start: str, changes: dict[str, str]) -> None:
     """Edit the script that runs each function."""
     script = runtime._PYTHON_WORKER_SCRIPT
