@@ -13,8 +13,9 @@ from rich.console import Console
 from rich.filesize import decimal
 
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
-from claim_check_ops.operations.find.results import FoundEvent, SearchResult
+from claim_check_ops.operations.find.results import FoundEvent, Gap, SearchResult
 from claim_check_ops.operations.find.search import MAX_ROWS, search
+from claim_check_ops.operations.find.wording import Omission
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import Tenants, Types, age_or_time
 from claim_check_ops.shell.signals import exit_on_sigterm
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
 
 
 _COMMANDS_PER_STATE: Final = 3
-_GAP_KEYS: Final = ("kind", "place", "text", "count", "command")
 
 
 @with_option_groups
@@ -113,7 +113,7 @@ def find(
         "complete": result.complete,
         "events": [_document(event, reveal=reveal) for event in shown],
         "searched": list(result.searched),
-        "notSearched": [{key: getattr(gap, key) for key in _GAP_KEYS} for gap in result.gaps],
+        "notSearched": [_gap_document(gap) for gap in result.gaps],
         "otherTenants": list(result.other_tenants),
     }
     listing = _listing(shown, reveal=reveal) if shown else []
@@ -128,8 +128,14 @@ def _document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
     return camel_case(values) | {
         "time": iso(event.time),
         "firstSeenAt": iso(event.first_seen_at),
+        "note": str(event.note) if event.note else None,
         "file": event.file if reveal else None,
     }
+
+
+def _gap_document(gap: Gap) -> dict[str, Any]:
+    count = gap.why.facts.get("count")
+    return {"kind": gap.kind, "place": gap.place, "text": gap.text, "count": count, "command": gap.command}
 
 
 def _listing(events: Sequence[FoundEvent], *, reveal: bool) -> Sequence[Table | str]:
@@ -157,7 +163,7 @@ def _listing(events: Sequence[FoundEvent], *, reveal: bool) -> Sequence[Table | 
 
 
 def _state(event: FoundEvent) -> str:
-    details = [detail for detail in (event.reason, event.note) if detail]
+    details = [str(detail) for detail in (event.reason, event.note) if detail]
     if event.committed_items:
         details.append(f"{counted(event.committed_items, 'item')} committed")
     return f"{event.state} ({', '.join(details)})" if details else event.state
@@ -184,7 +190,7 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool)
         yield "The search is incomplete: events may exist that are not listed. See below."
     if len(shown) < len(result.events):
         yield f"Showing {len(shown):,}, unfinished and recent ones first. To see more, raise --limit."
-    yield from result.partial_loads
+    yield from map(str, result.partial_loads)
     if not reveal and any(event.file for event in shown):
         yield "To see the names of files, add --reveal."
     if result.other_tenants:
@@ -209,7 +215,7 @@ def _next_steps(events: Sequence[FoundEvent]) -> Iterator[str]:
 def _gaps(result: SearchResult) -> Iterator[str]:
     places = defaultdict[tuple[str, str | None], list[str]](list)
     for gap in result.caveats:
-        advice = " Fix: raise --max-rows." if gap.kind == "cut" and gap.command is None else ""
+        advice = " Fix: raise --max-rows." if gap.why.code is Omission.ROW_LIMIT else ""  # the console lacks it
         places[gap.text + advice, gap.command].append(gap.place)
     if places:
         yield from ("", "Not searched:")

@@ -82,6 +82,5 @@ def _show(kept: _Search) -> str:
         states=Counter(event.state for event in events).most_common(),
         state=state,
         reveal=optional("reveal"),
-        partial_loads=kept.result.partial_loads,
         page=Page([event for event in events if state in {None, event.state}]),
     )

@@ -27,7 +27,9 @@ from claim_check_ops.operations.events.dead_letters import COMPLETED
 from claim_check_ops.operations.events.lookup import NO_TENANT, tenant_of
 from claim_check_ops.operations.events.originals import address_of, location_with, object_of_message, object_of_row
 from claim_check_ops.operations.events.row_views import deleted_at
-from claim_check_ops.operations.find.results import LEFT_DLQ, FoundEvent, Gap, GapKind, is_named
+from claim_check_ops.operations.find.results import FoundEvent, Gap, is_named
+from claim_check_ops.operations.find.wording import Omission, Remark
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
@@ -44,15 +46,11 @@ DEAD_LETTERS: Final = 1000
 """The maximum number of messages to read from a DLQ, as in ``dlq list``. They're all invisible during the read."""
 
 
-OBSOLETE: Final = "an obsolete copy is in the DLQ"
-_NOT_RECEIVED_YET: Final = "the new file has not been received yet"
-
-
 class _DeadLetter(NamedTuple):
-    """A matching message. If it's outdated, ``newer_row`` has its event's current state, and ``note`` says why."""
+    """A matching message. If it's outdated, ``newer_row`` has its event's current state, and ``remark`` says why."""
 
     message: DeadLetteredMessage
-    note: str | None
+    remark: Remark | None
     newer_row: InboxRow | None = None
 
 
@@ -119,19 +117,20 @@ class ConsumerSearch:
         return replace(selection, ids=()) if has_name else selection
 
     def _compare_with_row(self, dlq: DeadLetterQueue, message: DeadLetteredMessage) -> _DeadLetter:
-        superseded = self._why_superseded(dlq, message)
+        is_superseded = self._is_superseded(dlq, message)
         row = message.row
-        if row is None or not (note := OBSOLETE if superseded and message.is_conflict else why_outdated(message, row)):
-            return _DeadLetter(message, superseded)
+        remark = Remark.OBSOLETE_COPY if is_superseded and message.is_conflict else why_outdated(message)
+        if row is None or remark is None:
+            return _DeadLetter(message, Remark.SUPERSEDED if is_superseded else None)
         if row.kept_message.is_missing:  # the sample may have dropped the row's copy of its message
             row = dlq.inbox.rows([row.key]).get(row.key, row)
-        return _DeadLetter(message, note, newer_row=row)
+        return _DeadLetter(message, remark, newer_row=row)
 
-    def _why_superseded(self, dlq: DeadLetterQueue, message: DeadLetteredMessage) -> str | None:
+    def _is_superseded(self, dlq: DeadLetterQueue, message: DeadLetteredMessage) -> bool:
         if message.replaced or once_per_of(self.settings, message) not in DEDUPLICATING_MODES:
-            return None
+            return False
         verdict = verdict_on(dlq, message)
-        return verdict.text if verdict is not None and verdict.code == SUPERSEDED else None
+        return verdict is not None and verdict.code == SUPERSEDED
 
     # --- Join them ---------------------------------------------------------------------------------------------------
 
@@ -155,15 +154,15 @@ class ConsumerSearch:
         """Describe the dead letters, by row key. If an event has several, its current failure is the one to show."""
         failures: dict[str, FoundEvent] = {}
         outdated: dict[str, FoundEvent] = {}
-        for message, note, newer_row in self._dead_letters:
+        for message, remark, newer_row in self._dead_letters:
             row = message.row
-            if newer_row is not None and note:
+            if newer_row is not None and remark:
                 has_left = self._has_left_dlq(newer_row)
-                outdated[newer_row.key] = self.describe.outdated(message, newer_row, note, has_left_dlq=has_left)
+                outdated[newer_row.key] = self.describe.outdated(message, newer_row, remark, has_left_dlq=has_left)
             elif row is not None and (message.is_conflict or row.is_completed):  # the row is another message's
-                failures[message.id] = self.describe.failure(message, None, note)
+                failures[message.id] = self.describe.failure(message, None, remark)
             elif (key := message.inbox_key or message.id) not in failures or message.reason != ErrorCode.CONFLICT:
-                failures[key] = self.describe.failure(message, row, note)
+                failures[key] = self.describe.failure(message, row, remark)
         return outdated | failures
 
     def _has_left_dlq(self, row: InboxRow) -> bool:
@@ -176,51 +175,36 @@ class ConsumerSearch:
         """Warn of the messages in the queue. Receiving them would delay them, and raise their receive counts."""
         with self.reading.part(self.name, "the queue"):
             if waiting := get_queue(shared().sqs, self.settings.queue_url).total:
-                text = (
-                    f"About {counted(waiting, 'message is', 'messages are')} in the queue (for all tenants). A message "
-                    "is listed only once the consumer has received it."
-                )
-                self._warn("waiting", waiting, text, see="status")
+                self._warn(Note(Omission.WAITING, count=waiting), self.describe.command("status"))
 
     def _warn_of_dead_letters(self, sample: Sample) -> None:
         selection = self.reading.selection
         if selection.tenants and (count := sum(message.known_tenant is None for message in sample.messages)):
-            text = f"{_dead(count, 'names', 'name')} no tenant."
-            self._warn("no tenant", count, text, see="dlq list --messages", tenant=None)
+            of_any_tenant = suggest("dlq list --messages", selector=self.describe.selector, tenant=None)
+            self._warn(Note(Omission.NO_TENANT, count=count), of_any_tenant)
         any_id = replace(selection, ids=())
         count = sum(one.event_id is None and any_id.matches(one, now=self.reading.now) for one in sample.messages)
         if selection.ids and count:
-            self._warn("no id", count, f"{_dead(count, 'has', 'have')} no readable ID.", see="dlq list --messages")
-        if count := sample.unseen:
-            why = why_unseen(at_limit=sample.at_limit) if sample.complete else f"beyond the first {DEAD_LETTERS:,}"
-            self._warn("cut", count, f"About {_dead(count, 'was', 'were')} not read: {why}.", see="dlq list --all")
-        if count := len(sample.hidden):
-            text = (
-                f"{_dead(count, 'stays', 'stay')} hidden for up to 5 minutes. Fix: allow sqs:ChangeMessageVisibility."
-            )
-            self._warn("failed", count, text)
+            self._warn(Note(Omission.NO_ID, count=count), self.describe.command("dlq list --messages"))
+        if sample.unseen:
+            code = Omission.DLQ_UNSEEN if sample.complete else Omission.DLQ_LIMIT
+            why = Note(code, count=sample.unseen, why=why_unseen(at_limit=sample.at_limit), limit=DEAD_LETTERS)
+            self._warn(why, self.describe.command("dlq list --all"))
+        if sample.hidden:
+            self._warn(Note(Omission.LEFT_HIDDEN, count=len(sample.hidden)))
 
     def _warn_of_default_tenant(self) -> None:
         default = self.settings.foreign and self.settings.foreign.default_tenant
         if default and self.reading.selection.tenants and default not in self.reading.selection.tenants:
-            text = f"Messages from other producers that have no tenant are assigned to the tenant {default}."
-            command = self.describe.command("find --tenant", default)
-            self.reading.gaps.append(
-                Gap(kind="elsewhere", place=self.name, text=text, command=command, hint="default tenant")
-            )
+            self._warn(Note(Omission.DEFAULT_TENANT, tenant=default), self.describe.command("find --tenant", default))
 
     def _warn_of_expired_rows(self) -> None:
         has_lasting_rows = any(location.once_per in DEDUPLICATING_MODES for location in self.settings.load_from)
-        exception = "Files that are loaded once per name or content keep their rows." if has_lasting_rows else ""
-        self.reading.note_expiry(self.name, self.settings.inbox_ttl_seconds, exception=exception)
+        code = Omission.SOME_ROWS_EXPIRED if has_lasting_rows else Omission.ROWS_EXPIRED
+        self.reading.note_expiry(self.name, self.settings.inbox_ttl_seconds, code)
 
-    def _warn(self, kind: GapKind, count: int, text: str, *, see: str | None = None, **options: None) -> None:
-        command = suggest(see, selector=self.describe.selector, **options) if see else None
-        self.reading.gaps.append(Gap(kind=kind, place=self.name, text=text, count=count, command=command))
-
-
-def _dead(count: int, verb: str, plural_verb: str) -> str:
-    return counted(count, f"dead-lettered message {verb}", f"dead-lettered messages {plural_verb}")
+    def _warn(self, why: Note[Omission], command: str | None = None) -> None:
+        self.reading.gaps.append(Gap(self.name, why, command))
 
 
 def _keys_that_repeat(message: DeadLetteredMessage) -> list[str]:
@@ -264,7 +248,7 @@ class Describer:
             event_id=row.message_id,
             size=row.payload_bytes,
             reason=None if decision or is_replaced or row.status is Status.PAUSED else row.display.code,
-            note=_NOT_RECEIVED_YET if is_replaced else None,
+            note=Note(Remark.REPLACEMENT_QUEUED) if is_replaced else None,
             domain_ref=domain_ref_in(row.kept_message.rebuilt_body),
             sqs_message_id=row.sqs_message_id,
             row_key=row.key,
@@ -279,19 +263,24 @@ class Describer:
             return replace(event, command=show)
         if row.kept_message.is_readable:
             rerun = self.command("inbox rerun", "--tenant", row.tenant_id or "", "--id", name)
-            return replace(event, note=LEFT_DLQ, command=rerun)
-        note = f"{LEFT_DLQ}, and the inbox has no copy because {why_no_copy(row, self.settings)}; {how_to_finish(row)}"
+            return replace(event, note=Note(Remark.LEFT_DLQ), command=rerun)
+        note = Note(Remark.LEFT_DLQ_WITHOUT_COPY, why=why_no_copy(row, self.settings), remedy=how_to_finish(row))
         return replace(event, note=note, command=show)
 
-    def outdated(self, message: DeadLetteredMessage, row: InboxRow, note: str, *, has_left_dlq: bool) -> FoundEvent:
-        """Describe an event by its row, which is newer than this dead letter. ``note`` mentions the dead letter."""
+    def outdated(
+        self, message: DeadLetteredMessage, row: InboxRow, remark: Remark, *, has_left_dlq: bool
+    ) -> FoundEvent:
+        """Describe an event by its row, which is newer than this dead letter. ``remark`` mentions the dead letter."""
         event = self.row(row, has_left_dlq=has_left_dlq)
+        note = Note(remark)
         if event.finished or row.awaits_replacement:  # `dlq show` says what to do with the message
             return replace(event, note=note, dlq_message_id=message.id, command=self.command("dlq show", message.id))
         return event if has_left_dlq else replace(event, note=note)
 
-    def failure(self, message: DeadLetteredMessage, row: InboxRow | None, note: str | None) -> FoundEvent:
+    def failure(self, message: DeadLetteredMessage, row: InboxRow | None, remark: Remark | None) -> FoundEvent:
         """Describe a dead letter that is a current failure. ``row`` is None unless it's about this message."""
+        if message.is_conflict:
+            remark = Remark.OTHER_CONTENT
         event = FoundEvent(
             place=self.place,
             time=max(message.dead_lettered_at, row.updated_at if row else 0.0),
@@ -302,7 +291,7 @@ class Describer:
             event_id=message.event_id,
             size=message.payload_bytes if message.envelope else None,
             reason=message.reason,
-            note="other content under the same ID" if message.is_conflict else note,
+            note=Note(remark) if remark else None,
             domain_ref=dict(message.envelope.domain_ref) if message.envelope else None,
             sqs_message_id=message.delivery.first_message_id,
             row_key=row.key if row else None,
@@ -318,17 +307,20 @@ class Describer:
         return replace(event, file=address_of(self.settings, bucket, key), once_per_name=once_per_name)
 
 
-def why_outdated(message: DeadLetteredMessage, row: InboxRow) -> str | None:
-    """Return a note if a dead letter's event has since been completed, retried by another message, or replaced."""
+def why_outdated(message: DeadLetteredMessage) -> Remark | None:
+    """Return a remark if a dead letter's event has since been completed, retried by another message, or replaced."""
+    row = message.row
+    if row is None:
+        return None
     is_own = message.origin == "own"
     if message.replaced and is_own:
-        return f"{_NOT_RECEIVED_YET}; the old message is in the DLQ" if row.awaits_replacement else OBSOLETE
+        return Remark.REPLACED_IN_DLQ if row.awaits_replacement else Remark.OBSOLETE_COPY
     if message.is_conflict:
         return None
     if row.is_completed:
-        return OBSOLETE if is_own or message.reason == COMPLETED else None
+        return Remark.OBSOLETE_COPY if is_own or message.reason == COMPLETED else None
     is_retried = (row.status is Status.RUNNING or row.awaits_retry) and row.sqs_message_id not in message.ids
-    return "another copy is in the DLQ" if is_own and (is_retried or row.awaits_replacement) else None
+    return Remark.ANOTHER_COPY if is_own and (is_retried or row.awaits_replacement) else None
 
 
 def domain_ref_in(body: str | None) -> Mapping[str, str | int] | None:

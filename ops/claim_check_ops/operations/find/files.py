@@ -20,6 +20,8 @@ from claim_check_ops.operations.find.results import (
     Gap,
     is_named,
 )
+from claim_check_ops.operations.find.wording import Omission, Remark
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import iso
 
@@ -36,9 +38,9 @@ _PAGE_KEYS: Final = 1000
 
 _STATES: Final = {
     "missed": (NOT_RECEIVED, None),
-    "changed": (CHANGED, "this name was already loaded with different content"),
-    "overwritten": (OVERWRITTEN, "this version has not been received, but may still be queued"),
-    "tooOld": (TOO_OLD, "too old for the inbox to know whether it was loaded"),
+    "changed": (CHANGED, Note(Remark.CHANGED)),
+    "overwritten": (OVERWRITTEN, Note(Remark.OVERWRITTEN)),
+    "tooOld": (TOO_OLD, Note(Remark.TOO_OLD)),
 }
 """The state and note to display for a file whose content has no inbox row, keyed by its `catch-up` state."""
 
@@ -67,8 +69,8 @@ def read_files(consumer: ConsumerSearch, inbox: InboxReader, *, all_locations: S
                 for file in files:
                     _add(consumer, file, location, all_locations)
                 meter.add(_PAGE_KEYS if number else 0)
-        text = f"Files of {location.tenant_id} are loaded only from {where}*{location.suffix}."
-        reading.gaps.append(Gap(kind="elsewhere", place=consumer.name, text=text, hint="location"))
+        tip = Note(Omission.FILE_LOCATION, tenant=location.tenant_id, pattern=f"{where}*{location.suffix}")
+        reading.gaps.append(Gap(consumer.name, tip))
 
 
 def _add(consumer: ConsumerSearch, file: File, location: DropLocation, all_locations: Sequence[DropLocation]) -> None:
@@ -84,7 +86,7 @@ def _add(consumer: ConsumerSearch, file: File, location: DropLocation, all_locat
         return
     state, note = _STATES[file.state]
     if state == NOT_RECEIVED and file.known.row is not None:
-        note = "a newer upload of this name"
+        note = Note(Remark.NEWER_UPLOAD)
     event = FoundEvent(
         place=consumer.name,
         time=file.written_at,
@@ -99,7 +101,7 @@ def _add(consumer: ConsumerSearch, file: File, location: DropLocation, all_locat
     if location.contains(claim.bucket, claim.key):
         consumer.add_file(file.known, replace(event, note=note, command=_catch_up(consumer, location)))
     elif file.is_current and not any(other.contains(claim.bucket, claim.key) for other in all_locations):
-        reason = f"its name does not end with {location.suffix}"
+        reason = str(Note(Remark.WRONG_SUFFIX, suffix=location.suffix))
         consumer.add_file(file.known, replace(event, state=IGNORED, reason=reason))
 
 
@@ -154,7 +156,7 @@ def _stray(place: str, address: str, version: ObjectVersionTypeDef) -> FoundEven
         first_seen_at=written_at,
         state=IGNORED,
         size=version["Size"],
-        reason="it is in the bucket, but outside the prefixes that are loaded",
+        reason=str(Note(Remark.WRONG_PREFIX)),
         file=address,
     )
 

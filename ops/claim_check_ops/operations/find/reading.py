@@ -13,8 +13,9 @@ from botocore.exceptions import BotoCoreError, ClientError
 from claim_check.errors import ClaimCheckError
 from claim_check_ops.discovery.former_retention import DEFAULT_PLAN_SECONDS
 from claim_check_ops.operations.find.results import FoundEvent, Gap
+from claim_check_ops.operations.find.wording import Omission
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import explained
-from claim_check_ops.shell.text import counted, format_duration, iso
 
 if TYPE_CHECKING:
     from claim_check_ops.operations.dlq.queue import Sample
@@ -77,38 +78,29 @@ class Reading:
         """Wrap the search of one table, queue, or S3 location, so that a failure there doesn't end the whole search.
 
         If the block fails or hits the row limit, a warning is added to ``gaps``. The warning also marks the search as
-        incomplete, unless ``optional`` is set. Set ``optional`` for a place that holds no events.
+        incomplete, unless ``optional`` is set. Set ``optional`` for the part of a bucket that holds no events.
         """
         self.on_progress(f"{place}: searching {store}")
         try:
             yield Meter(self.max_rows, lambda read: self.on_progress(f"{place}: searching {store}, {read:,} read"))
         except _BoundReached:
-            text = f"The search of {store} stopped at its limit of {counted(self.max_rows, 'row')}."
-            self.gaps.append(Gap(kind="elsewhere" if optional else "cut", place=place, text=text))
+            code = Omission.BUCKET_LIMIT if optional else Omission.ROW_LIMIT
+            self.gaps.append(Gap(place, Note(code, store=store, limit=self.max_rows)))
         except (ClaimCheckError, ClientError, BotoCoreError, ImportError) as error:  # psycopg is optional
-            text = f"Could not search {store}: {explained(error).rstrip('.')}."
-            self.gaps.append(Gap(kind="elsewhere" if optional else "failed", place=place, text=text))
+            code = Omission.BUCKET_FAILED if optional else Omission.STORE_FAILED
+            self.gaps.append(Gap(place, Note(code, store=store, error=explained(error).rstrip("."))))
 
     def in_range(self, place: str, events: Iterable[FoundEvent], *, command: str) -> list[FoundEvent]:
         """Return the events that were active in the range. Warn of older unfinished ones, which ``command`` lists."""
         begun = [event for event in events if event.first_seen_at < (math.inf if self.before is None else self.before)]
         since = self.since or 0.0
         if older := sum(event.time < since and not event.finished for event in begun):
-            text = f"{counted(older, 'unfinished event is', 'unfinished events are')} older than the time range."
-            self.gaps.append(Gap(kind="older", place=place, text=text, count=older, command=command))
+            self.gaps.append(Gap(place, Note(Omission.OLDER, count=older), command))
         return [event for event in begun if event.time >= since]
 
-    def note_expiry(self, place: str, ttl_seconds: int, *, exception: str = "") -> None:
+    def note_expiry(self, place: str, ttl_seconds: int, code: Omission = Omission.ROWS_EXPIRED) -> None:
         """Add a warning that events may be missing, if the time range goes back so far that rows may have expired."""
-        horizon = self.now - ttl_seconds
-        period = format_duration(ttl_seconds)
-        if ttl_seconds > DEFAULT_PLAN_SECONDS:  # rows keep their expiry when the retention is lengthened
-            horizon = self.now - DEFAULT_PLAN_SECONDS
-            period += (
-                f", or {format_duration(DEFAULT_PLAN_SECONDS)} if they're from before the retention was lengthened"
-            )
+        kept = min(ttl_seconds, DEFAULT_PLAN_SECONDS)  # rows keep their expiry when the retention is lengthened
+        horizon = self.now - kept
         if (self.since or 0.0) < horizon:
-            text = (
-                f"Rows expire after {period}, so events that finished before {iso(horizon)} may be missing. {exception}"
-            )
-            self.gaps.append(Gap(kind="expired", place=place, text=text.rstrip(), expired_before=horizon))
+            self.gaps.append(Gap(place, Note(code, horizon=horizon, kept=kept)))

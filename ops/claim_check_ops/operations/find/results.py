@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from claim_check_ops.operations.events.advice import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
-from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import counted
+from claim_check_ops.operations.find.wording import GapKind, Omission, PartialLoad, Remark
+from claim_check_ops.operations.notes import Note
 
 NOT_RECEIVED: Final = "NOT_RECEIVED"
 """The state of a dropped file that has no inbox row, because its notification is still queued or was lost."""
@@ -25,29 +25,7 @@ OVERWRITTEN: Final = "OVERWRITTEN"
 TOO_OLD: Final = "TOO_OLD"
 """The state of a file that has no inbox row, but is old enough that its row may have expired."""
 
-LEFT_DLQ: Final = "no longer in the DLQ"
-"""The start of the note on a dead-lettered event whose message has expired or was purged."""
-
-_RERUN_FIRST: Final = (
-    "To correct the file of an event that is no longer in the DLQ, first send the event again with `{}` "
-    "or, if the inbox has no copy, as the note beside its state says. Once it's "
-    "back in the DLQ, use `claim-check dlq replace`."
-)
-
 _FINISHED: Final = frozenset({"COMPLETED", "SKIPPED", "ERASED", "DELETED", "SENT", "DISCARDED", TOO_OLD})
-
-GapKind = Literal["failed", "cut", "waiting", "expired", "older", "no tenant", "no id", "elsewhere"]
-"""The reason why something wasn't searched or listed.
-
-- ``failed``: A store denied the read or didn't respond.
-- ``cut``: A store was only partly read.
-- ``waiting``: Messages are still in the queue.
-- ``expired``: Rows in the time range may have expired.
-- ``older``: Some unfinished events are older than the time range.
-- ``no tenant``: Some dead-lettered messages have no tenant.
-- ``no id``: Some dead-lettered messages have no readable event ID.
-- ``elsewhere``: The event could be somewhere that the search doesn't cover.
-"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +58,7 @@ class FoundEvent:
     event_id: str | None = None
     size: int | None = None
     reason: str | None = None
-    note: str | None = None
+    note: Note[Remark] | None = None
     domain_ref: Mapping[str, str | int] | None = None
     sqs_message_id: str | None = None
     row_key: str | None = None
@@ -96,35 +74,43 @@ class FoundEvent:
 
     @property
     def has_left_dlq(self) -> bool:
-        return (self.note or "").startswith(LEFT_DLQ)
+        return self.note is not None and self.note.code in {Remark.LEFT_DLQ, Remark.LEFT_DLQ_WITHOUT_COPY}
+
+    @property
+    def partial_load(self) -> PartialLoad | None:
+        if not self.committed_items:
+            return None
+        if self.has_left_dlq:
+            return PartialLoad.LEFT_DLQ
+        if self.state == "DEAD_LETTERED":
+            return PartialLoad.FILE_IN_DLQ if self.once_per_name else PartialLoad.EVENT_IN_DLQ
+        return PartialLoad.FILE_UNDER_WAY if self.once_per_name else PartialLoad.EVENT_UNDER_WAY
 
     @property
     def ids(self) -> set[str]:
         return set(filter(None, (self.event_id, self.row_key, self.sqs_message_id, self.dlq_message_id)))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class Gap:
     """Something that the search didn't cover, or that its results leave out.
 
     Attributes:
         place: The component's name, or an empty string if the gap isn't about one component.
-        text: An explanation in full sentences, without the component's name.
-        count: The number of affected messages or events, if known.
         command: A command that shows more.
-        hint: The topic of the tip, if the gap is only a tip about where else to look. Otherwise, None. The topic
-            ``"location"`` is the S3 prefix that a tenant's files are loaded from. ``"ingest"`` is an S3 ingest that
-            wasn't searched. ``"default tenant"`` is the tenant given to messages that have no tenant.
-        expired_before: For an ``expired`` gap, the time before which finished events may be missing.
     """
 
-    kind: GapKind
     place: str
-    text: str
-    count: int | None = None
+    why: Note[Omission]
     command: str | None = None
-    hint: Literal["location", "ingest", "default tenant"] | None = None
-    expired_before: float | None = None
+
+    @property
+    def kind(self) -> GapKind:
+        return self.why.code.kind
+
+    @property
+    def text(self) -> str:
+        return str(self.why)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,19 +141,9 @@ class SearchResult:
         return any(gap.kind in {"no id", "no tenant"} for gap in self.caveats)
 
     @property
-    def partial_loads(self) -> list[str]:
-        """Advice for partly loaded events. It depends on whether uploading a file again resumes the same event."""
-        sentences = []
-        for by_name, warning, remedy in ((False, SENT_AGAIN, LOADED_TWICE), (True, OTHER_NAME, UPLOAD_AGAIN)):
-            if partial := [event for event in self.events if event.committed_items and event.once_per_name == by_name]:
-                is_in_dlq = any(event.state == "DEAD_LETTERED" and not event.has_left_dlq for event in partial)
-                advice = remedy if is_in_dlq else warning
-                if any(event.has_left_dlq for event in partial):
-                    advice += f" {_RERUN_FIRST.format(suggest('inbox rerun --id ID --go'))}"
-                subject = "file" if by_name else "event"
-                count = counted(len(partial), f"{subject} is", f"{subject}s are")
-                sentences.append(f"{count} partly loaded, with items committed. {advice}")
-        return sentences
+    def partial_loads(self) -> list[Note[PartialLoad]]:
+        counts = Counter(event.partial_load for event in self.events)
+        return [Note(code, count=counts[code]) for code in PartialLoad if counts[code]]
 
 
 def is_named(address: str | None, names: Collection[str]) -> bool:

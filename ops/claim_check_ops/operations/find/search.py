@@ -13,11 +13,11 @@ from dataclasses import replace
 from difflib import SequenceMatcher
 from functools import partial
 from itertools import islice, product
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.aws import wiring
 from claim_check.errors import ClaimCheckError
-from claim_check.outbox.rows import own_destinations
+from claim_check.outbox.rows import OutboxRow, own_destinations
 from claim_check.spec import tables
 from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, UNNAMED, Target, discover
 from claim_check_ops.discovery.components import Consumer, Ingest, Outbox
@@ -28,6 +28,8 @@ from claim_check_ops.operations.find.consumers import ConsumerSearch, domain_ref
 from claim_check_ops.operations.find.files import read_files, stray_files
 from claim_check_ops.operations.find.reading import Reading
 from claim_check_ops.operations.find.results import NOT_RECEIVED, FoundEvent, Gap, SearchResult, is_named
+from claim_check_ops.operations.find.wording import Omission
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 
 MAX_ROWS: Final = 200_000
@@ -38,10 +40,7 @@ _SAMPLE_ROWS: Final = 1000
 
 _OTHER_TENANTS: Final = 5
 
-if TYPE_CHECKING:
-    from claim_check.outbox.rows import OutboxRow
-    from claim_check_ops.discovery.components import Outbox
-    from claim_check_ops.operations.find.reading import Reading
+_TIPS: Final = frozenset({Omission.FILE_LOCATION, Omission.INGEST, Omission.DEFAULT_TENANT})
 
 
 def search(
@@ -89,9 +88,10 @@ def search(
             searched.append(component.name)
             events += search_outbox(reading, component)
         elif isinstance(component, Ingest):
-            reading.gaps.append(_ingest_gap(component))
+            command = suggest("ingest reconcile", selector=component.selector)
+            reading.gaps.append(Gap(component.name, Note(Omission.INGEST, bucket=component.settings.bucket), command))
     if catalog.is_limited_by_shell(target):
-        reading.gaps.append(Gap(kind="elsewhere", place="", text=LIMITED_BY_SHELL))
+        reading.gaps.append(Gap("", Note(Omission.LIMITED_BY_SHELL, why=LIMITED_BY_SHELL)))
     elif target.is_empty:
         _check_inventory(reading, catalog.inventory)
     events += _search_consumers(reading, consumers, partial(catalog.archive_bucket, target=target))
@@ -106,19 +106,13 @@ def search(
     )
 
 
-def _ingest_gap(ingest: Ingest) -> Gap:
-    text = f"An ingest has no tenants or events, so the objects of s3://{ingest.settings.bucket} were not searched."
-    command = suggest("ingest reconcile", selector=ingest.selector)
-    return Gap(kind="elsewhere", place=ingest.name, text=text, command=command, hint="ingest")
-
-
 def _check_inventory(reading: Reading, inventory: Inventory) -> None:
     if functions := unreadable(inventory.functions):
-        reading.gaps.append(Gap(kind="failed", place="", text=f"{why_unreadable(*functions)}."))
+        reading.gaps.append(Gap("", Note(Omission.LOOKUP_FAILED, error=why_unreadable(*functions))))
     try:
         inventory.workers()
     except WorkersUnknown as error:
-        reading.gaps.append(Gap(kind="failed", place="", text=f"{error}."))
+        reading.gaps.append(Gap("", Note(Omission.LOOKUP_FAILED, error=str(error))))
     inventory.report_updating_stacks()
 
 
@@ -220,16 +214,16 @@ def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
     could_be_missing = not here and not all(event.file for event in matches)
     if gap.kind == "waiting":
         return could_be_missing or any(event.state == NOT_RECEIVED for event in here)
-    if gap.expired_before is not None:
-        return could_be_missing and min(event.first_seen_at for event in matches) < gap.expired_before
-    return gap.kind not in {"no tenant", "no id"} and gap.hint is None
+    if gap.kind == "expired":
+        return could_be_missing and min(event.first_seen_at for event in matches) < gap.why.facts["horizon"]
+    return gap.kind not in {"no tenant", "no id"} and gap.why.code not in _TIPS
 
 
 def _matters_to_list(gap: Gap, selection: Selection) -> bool:
     """Return whether a gap matters without ``--id``. A tenant may have uploaded a file to the wrong location."""
-    if gap.hint == "location":
+    if gap.why.code is Omission.FILE_LOCATION:
         return bool(selection.tenants)
-    return gap.hint != "ingest"
+    return gap.why.code is not Omission.INGEST
 
 
 def search_outbox(reading: Reading, outbox: Outbox) -> list[FoundEvent]:

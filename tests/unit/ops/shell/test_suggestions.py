@@ -18,6 +18,7 @@ CLI = get_command(app)
 FOLDER = Path(claim_check_ops.__file__).parent
 COMPUTED = "\0"
 MENTION = re.compile(rf"(?<![\w-])claim-check (?:--local )?((?:{'|'.join(CLI.commands)}|\0)(?![\w-])[^`<.]*)")
+IN_TEMPLATE = re.compile(r"\{run\[(.*?)\]\}")
 
 DELETING = {"delete", "erase", "redrive"}
 ONLY_NAMES = {"dlq delete", "dlq export", "dlq replace", "erase", "inbox show", "local deploy", "local up", "send"}
@@ -52,6 +53,8 @@ def faults_in_text(text):
     yield from (found.strip(f"{COMPUTED} ") for found in MENTION.findall(text) if found not in ONLY_NAMES)
     if text in {"claim-check", "aws"} or re.search(r"^aws \w|`aws [^`]* --", text):
         yield text
+    for words in IN_TEMPLATE.findall(text):
+        yield from faults_in_call(ast.parse(f"suggest({words!r})", mode="eval").body)
 
 
 def faults_in_call(call):
@@ -99,6 +102,8 @@ def test_no_suggestion_is_built_by_hand_or_names_an_unknown_option():
         '["aws", "events"]',
         'f"aws logs tail {group}"',
         'suggest("dlq purge")',
+        '"run `{run[dlq purge]}`"',
+        '"run `{run[dlq redrive]}`"',
         'suggest("erase", tenant=tenant)',
         'suggest("dlq delete" if failed else "erase")',
         'suggest("status", tenant=tenant)',

@@ -8,23 +8,25 @@ from claim_check.spec.tables import inbox_key
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.results import FoundEvent, Gap
 from claim_check_ops.operations.find.search import caveats_among
+from claim_check_ops.operations.find.wording import Omission
+from claim_check_ops.operations.notes import Note
 from tests.support.status_world import VARIABLES, Command
 
-GAPS = [
-    Gap(kind="failed", place="other", text="failed"),
-    Gap(kind="cut", place="other", text="cut"),
-    Gap(kind="older", place="orders", text="older"),
-    Gap(kind="elsewhere", place="orders", text="rest of the bucket"),
-    Gap(kind="waiting", place="orders", text="waiting here"),
-    Gap(kind="waiting", place="other", text="waiting there"),
-    Gap(kind="expired", place="orders", text="expired here", expired_before=100),
-    Gap(kind="expired", place="other", text="expired there", expired_before=100),
-    Gap(kind="no tenant", place="orders", text="no tenant"),
-    Gap(kind="elsewhere", place="orders", text="location", hint="location"),
-    Gap(kind="elsewhere", place="files", text="ingest", hint="ingest"),
-    Gap(kind="elsewhere", place="orders", text="default tenant", hint="default tenant"),
-]
-ALL = {gap.text for gap in GAPS}
+GAPS = {
+    "failed": Gap("other", Note(Omission.STORE_FAILED)),
+    "cut": Gap("other", Note(Omission.ROW_LIMIT)),
+    "older": Gap("orders", Note(Omission.OLDER)),
+    "rest of the bucket": Gap("orders", Note(Omission.BUCKET_LIMIT)),
+    "waiting here": Gap("orders", Note(Omission.WAITING)),
+    "waiting there": Gap("other", Note(Omission.WAITING)),
+    "expired here": Gap("orders", Note(Omission.ROWS_EXPIRED, horizon=100)),
+    "expired there": Gap("other", Note(Omission.ROWS_EXPIRED, horizon=100)),
+    "no tenant": Gap("orders", Note(Omission.NO_TENANT)),
+    "location": Gap("orders", Note(Omission.FILE_LOCATION)),
+    "ingest": Gap("files", Note(Omission.INGEST)),
+    "default tenant": Gap("orders", Note(Omission.DEFAULT_TENANT)),
+}
+ALL = set(GAPS)
 ALWAYS = {"failed", "cut", "older", "rest of the bucket"}
 KEY = inbox_key(consumer="orders", tenant_id="acme", idempotency_key="key")
 EVENT = FoundEvent(place="orders", time=200, first_seen_at=200, state="COMPLETED", event_id="o-1", row_key=KEY)
@@ -59,7 +61,8 @@ FILE = replace(EVENT, file="s3://drops/acme/may.csv")
     ],
 )
 def test_only_search_gaps_that_could_change_the_result_are_shown(criteria, events, expected):
-    assert {gap.text for gap in caveats_among(GAPS, events, Selection(**criteria))} == expected
+    shown = caveats_among(list(GAPS.values()), events, Selection(**criteria))
+    assert {name for name, gap in GAPS.items() if gap in shown} == expected
 
 
 def test_a_function_with_invalid_settings_is_named(monkeypatch):

@@ -14,12 +14,13 @@ from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.consumers import ConsumerSearch
 from claim_check_ops.operations.find.reading import Reading
 from claim_check_ops.operations.find.results import SearchResult
+from claim_check_ops.operations.find.wording import Remark
 from tests.support.foreign_world import FOREIGN_BUCKET
 from tests.support.harness import BUCKET
 from tests.support.replacements import CORRECTED, ReplacementWorld, csv_file
 
-OBSOLETE = "an obsolete copy is in the DLQ"
-CONFLICT = ("DEAD_LETTERED", "Conflict", "other content under the same ID", None)
+OBSOLETE = Remark.OBSOLETE_COPY
+CONFLICT = ("DEAD_LETTERED", "Conflict", Remark.OTHER_CONTENT, None)
 
 
 @pytest.fixture
@@ -52,7 +53,9 @@ def events(world, *arguments, **options):
 
 
 def lines(world):
-    return [(event.state, event.reason, event.note, event.committed_items) for event in events(world)]
+    return [
+        (event.state, event.reason, event.note and event.note.code, event.committed_items) for event in events(world)
+    ]
 
 
 def test_completed_event_is_listed_once_with_a_note_about_its_dlq_copy(world):
@@ -98,7 +101,7 @@ def test_event_with_a_queued_replacement_is_listed_as_replaced(world):
     world.fail()
     world.busy.meanwhile = lambda: None
     world.replace(CORRECTED)
-    assert lines(world) == [("REPLACED", None, "the new file has not been received yet", 5)]
+    assert lines(world) == [("REPLACED", None, Remark.REPLACEMENT_QUEUED, 5)]
     world.work()
     assert lines(world) == [("COMPLETED", None, None, None)]
 
@@ -120,7 +123,7 @@ def test_an_obsolete_message_does_not_hide_the_inboxs_copy_of_its_replacement(wo
     world.replace(csv_file(row8=-1))
     dead.messages[:] = obsolete
     (event,) = events(world)
-    assert "no copy" not in event.note
+    assert event.note.code is Remark.LEFT_DLQ
     assert "inbox rerun" in event.command
 
 
@@ -143,7 +146,7 @@ def test_an_event_that_completes_between_two_reads_of_its_row_gets_no_advice_to_
 def test_no_message_is_reported_as_gone_if_the_search_of_the_dlq_fails_halfway(world, monkeypatch):
     world.dead(2)
     search = search_of_inbox(world)
-    monkeypatch.setattr(ConsumerSearch, "_why_superseded", Mock(side_effect=[None, AccessDenied("the inbox")]))
+    monkeypatch.setattr(ConsumerSearch, "_is_superseded", Mock(side_effect=[False, AccessDenied("the inbox")]))
     with pytest.raises(AccessDenied):
         search.read_dead_letters(None, with_rows=True)
     assert [event.has_left_dlq for event in search.events()] == [False, False]
