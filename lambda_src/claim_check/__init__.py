@@ -41,6 +41,7 @@ if TYPE_CHECKING:
         Unavailable,
         UploadRefused,
     )
+    from claim_check.handler.batched import batched
     from claim_check.handler.calling import expecting
     from claim_check.handler.frameworks.orms import safe_to_repeat
     from claim_check.handler.message import Message
@@ -104,6 +105,7 @@ __all__ = [
     "UploadRefused",
     "VerifiedStream",
     "Worker",
+    "batched",
     "expecting",
     "lambda_handler",
     "safe_to_repeat",
@@ -111,6 +113,7 @@ __all__ = [
 
 _NAMES_BY_MODULE: Final = {
     "consume.batch": "Consumer",
+    "handler.batched": "batched",
     "handler.calling": "expecting",
     "handler.frameworks.orms": "safe_to_repeat",
     "handler.message": "Message",

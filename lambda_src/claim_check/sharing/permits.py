@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -29,6 +30,12 @@ from claim_check.spec.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYT
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
     from claim_check.settings import ConsumerSettings, IngestSettings
+
+current_permit: Final[ContextVar[Permit]] = ContextVar("current_permit")
+"""The permit of the message that's being handled."""
+
+unfinished_groups: Final[ContextVar[Callable[[], int]]] = ContextVar("unfinished_groups")
+"""Counts the ordering groups of a Lambda batch that are running or still to run. A worker has no such end."""
 
 _NOTHING: Final = Amount()
 
@@ -102,12 +109,14 @@ class Permits:
         delete_leftovers()
         advance = self.need(content_length)
         permit = Permit(self, deadline, advance, content_length=content_length)
+        token = current_permit.set(permit)
         try:
             if advance == _NOTHING or self.wait(permit, advance, seconds=deadline.remaining()):
                 yield permit
             else:
                 yield None
         finally:
+            current_permit.reset(token)
             permit.downloads.clear()
             permit.paths.close()
             with self._changed:
@@ -206,6 +215,7 @@ class Permit(Room):
         deadline: When the message's handler must stop.
         has_ended: Whether the attempt is over.
         spool_first: Whether to copy the payload to a temporary file before calling the handler.
+        may_batch: Whether the message's items can share a call of a `batched` function with those of others.
         turn: The message's place in `Permits.line`.
         paths: The paths that the message has downloaded its payload to.
         downloads: Which of those files to delete if the process dies.
@@ -218,6 +228,7 @@ class Permit(Room):
         self.unshared_memory = permits.settings.memory_budget_bytes if permits.settings.one_message else 0
         self.has_ended = False
         self.spool_first = False
+        self.may_batch = False
         self.turn = Turn(permits.line.get(), deadline)
         self.paths: ReservedPaths = ReservedPaths(
             self.turn, longest_wait=partial(_longest_wait, deadline), is_alone=self.concurrency == 1

@@ -223,6 +223,10 @@ class Turn:
         self._all_seconds = before_start + deadline.remaining()
 
     @property
+    def is_held(self) -> bool:
+        return self._has_turn
+
+    @property
     def has_lost_much_time(self) -> bool:
         """Whether conflicts took a noticeable share of the message's time, and so may have caused its timeout.
 
