@@ -205,25 +205,22 @@ def test_a_rollback_does_not_hide_the_error_of_the_handler(deliver):
 
 
 @pytest.mark.parametrize(
-    "statement",
-    ["COMMIT", b"end", sql.SQL("COMMIT AND CHAIN"), "ROLLBACK AND CHAIN", "SELECT 1; COMMIT; BEGIN", "ABORT; SELECT 1"],
-    ids=str,
+    "end",
+    [
+        pytest.param(lambda tx: tx.connection.execute("COMMIT"), id="commit"),
+        pytest.param(lambda tx: tx.connection.execute(b"end"), id="bytes"),
+        pytest.param(lambda tx: tx.connection.execute(sql.SQL("COMMIT AND CHAIN")), id="composed"),
+        pytest.param(lambda tx: tx.connection.execute("ROLLBACK AND CHAIN"), id="rollback and chain"),
+        pytest.param(lambda tx: tx.connection.execute("SELECT 1; COMMIT; BEGIN"), id="among others"),
+        pytest.param(lambda tx: tx.connection.execute("ABORT; SELECT 1"), id="abort"),
+        pytest.param(lambda tx: tx.commit(), id="method"),
+        pytest.param(lambda tx: tx.connection.tpc_begin("name"), id="two-phase commit"),
+    ],
 )
-def test_a_statement_that_would_end_the_transaction_is_not_sent(deliver, statement):
+def test_a_handler_cannot_end_its_transaction(deliver, end):
     def steps(tx):
         tx.connection.execute(INSERT)
-        tx.connection.execute(statement)
-
-    row, uploads = deliver(steps)
-    assert (row.state, uploads) == ("FAILED", [])
-    assert "the consumer commits the transaction. Fix:" in row.last_message
-
-
-@pytest.mark.parametrize("commit", [lambda tx: tx.commit(), lambda tx: tx.connection.tpc_begin("name")])
-def test_a_handler_cannot_commit_its_transaction_or_begin_a_two_phase_commit(deliver, commit):
-    def steps(tx):
-        tx.connection.execute(INSERT)
-        commit(tx)
+        end(tx)
 
     row, uploads = deliver(steps)
     assert (row.state, uploads) == ("FAILED", [])

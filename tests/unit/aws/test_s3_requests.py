@@ -4,15 +4,22 @@ import hashlib
 import io
 import socket
 import ssl
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from datetime import UTC, datetime
 from urllib.parse import parse_qs, urlsplit
 
+import boto3
 import pytest
 from botocore import auth
+from botocore.exceptions import CredentialRetrievalError, TokenRetrievalError
 
+from claim_check import AccessDenied, PayloadStore
+from claim_check.aws import wiring
+from claim_check.aws.bucket_encryption import BucketEncryption
 from claim_check.aws.s3 import S3ObjectStore
-from claim_check.aws.session import Clients
-from claim_check.errors import PublishError
+from claim_check.aws.session import Clients, shared
+from claim_check.errors import PublishError, Unavailable
 from tests.support.https_server import https_server
 from tests.support.scripted_aws import scripted_aws
 
@@ -99,3 +106,98 @@ def test_an_error_reading_the_payload_reaches_the_caller(s3):
     """Without TLS, the signer reads the payload."""
     with pytest.raises(PublishError, match="the file has changed"):
         S3ObjectStore(s3).put_if_absent(body=Unreadable(CONTENT), **OBJECT, **PAYLOAD)
+
+
+# --- Truncated responses ----------------------------------------------------------------------------------------------
+# A connection that closes during a response's headers counts as an outage, not as the handler's failure.
+
+
+def answer_once(listener, answer):
+    connection, _ = listener.accept()
+    with connection, connection.makefile("rb") as request:
+        while request.readline().strip():
+            pass
+        connection.sendall(answer)
+
+
+@pytest.mark.parametrize(
+    "method, headers",
+    [("open", b"Content-Ty"), ("head", b"Content-Ty"), ("head", b"Content-Length: 5\r\nLast-Modified: Th")],
+)
+def test_a_response_truncated_in_its_headers_raises_unavailable(method, headers):
+    """The standard library takes the end of the connection for the end of the headers."""
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor(1) as pool:
+        listener.settimeout(60)
+        client = boto3.client(
+            "s3",
+            "us-east-1",
+            endpoint_url=f"http://127.0.0.1:{listener.getsockname()[1]}",
+            aws_access_key_id="test",
+            aws_secret_access_key="test",
+        )
+        pool.submit(answer_once, listener, b"HTTP/1.1 200 OK\r\n" + headers)
+        with closing(client), pytest.raises(Unavailable, match="cut off"):
+            getattr(S3ObjectStore(client), method)(bucket="payloads", key="key")
+
+
+# --- Credentials ------------------------------------------------------------------------------------------------------
+# Expired credentials are an outage, in every request to S3. Wrong ones are not, but the error names them.
+
+
+CALLS = {
+    "open": lambda store: store.open(bucket="bucket", key="key"),
+    "head": lambda store: store.head(bucket="bucket", key="key"),
+    "list": lambda store: list(store.pages(bucket="bucket")),
+    "versions": lambda store: store.versions(bucket="bucket", key="key", most=1),
+    "tags": lambda store: store.tags(bucket="bucket", key="key", version_id=None),
+    "write": lambda store: store.start_upload(bucket="bucket", key="key", content_type="text/csv", metadata={}),
+}
+
+
+def refusal(code):
+    return 400, {}, f"<Error><Code>{code}</Code></Error>".encode()
+
+
+@pytest.fixture
+def http_aws(monkeypatch):
+    with scripted_aws(monkeypatch) as server:
+        yield server
+
+
+@pytest.mark.parametrize("code", ["ExpiredToken", "TokenRefreshRequired", "RequestTimeTooSkewed"])
+def test_expired_credentials_are_an_outage(http_aws, code):
+    http_aws.respond = lambda _: refusal(code)
+    for call in CALLS.values():
+        with pytest.raises(Unavailable, match=rf"credentials.*{code}"):
+            call(wiring.payload_objects())
+
+
+@pytest.mark.usefixtures("http_aws")
+@pytest.mark.parametrize("error", [CredentialRetrievalError, TokenRetrievalError])
+def test_credentials_that_cannot_be_renewed_are_an_outage(error):
+    def sign(**_):
+        raise error(provider="container-role", error_msg="no response")
+
+    shared().s3.meta.events.register("before-sign", sign)
+    with pytest.raises(Unavailable, match="credentials"):
+        CALLS["open"](wiring.payload_objects())
+
+
+@pytest.mark.parametrize("call, error", [("open", AccessDenied), ("write", PublishError)])
+def test_invalid_credentials_raise_an_error_that_says_to_check_them(http_aws, call, error):
+    http_aws.respond = lambda _: refusal("InvalidToken")
+    with pytest.raises(error, match="Fix: check the AWS credentials"):
+        CALLS[call](wiring.payload_objects())
+
+
+def test_an_upload_is_retried_after_an_expired_token(http_aws):
+    answers = [refusal("ExpiredToken"), (200, {}, b"")]
+    http_aws.respond = lambda _: answers.pop(0)
+    assert PayloadStore("bucket").put(b"abc").content_length == 3
+    assert [request.method for request in http_aws.requests] == ["PUT", "PUT"]
+
+
+def test_an_expired_token_is_not_mistaken_for_a_bucket_without_encryption(http_aws):
+    http_aws.respond = lambda _: refusal("ExpiredToken")
+    with pytest.raises(shared().s3.exceptions.ClientError, match="ExpiredToken"):
+        BucketEncryption(shared().s3).default_of("bucket")

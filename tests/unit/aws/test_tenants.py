@@ -14,6 +14,7 @@ import boto3
 import pytest
 import urllib3
 from botocore.awsrequest import AWSResponse
+from botocore.signers import RequestSigner
 from botocore.stub import Stubber
 
 from claim_check.aws.session import Clients
@@ -124,27 +125,25 @@ def test_an_sts_failure_is_reported_as_coming_from_sts(operation, code, status, 
     assert services.read == [("t-1", "tenant-t-1")]
 
 
-def test_the_session_policy_allows_the_tenant_prefix_in_the_bucket_of_another_producer() -> None:
+@pytest.mark.medium(keep_every=1)
+@pytest.mark.parametrize(
+    "sources, allowed",
+    [
+        ({"foreign": ForeignMessages(buckets=("theirs/in/{tenant}/", "shared/"))}, "theirs/in/t-1/*"),
+        ({"load_from": [DropLocation("drops", tenant, f"{tenant}/") for tenant in ("t-1", "t-2")]}, "drops/t-1/*"),
+    ],
+    ids=["another producer", "uploads"],
+)
+def test_the_session_policy_allows_only_the_tenants_own_prefix_in_another_bucket(
+    sources: dict[str, Any], allowed: str
+) -> None:
     services = Services()
-    foreign = ForeignMessages(buckets=("theirs/in/{tenant}/", "shared/"))
-    services.objects_of = tenant_objects(services.clients, role=ROLE, bucket="bucket", foreign=foreign)
+    services.objects_of = tenant_objects(services.clients, role=ROLE, bucket="bucket", **sources)
     services.open("t-1")
     statements = json.loads(services.assumed[0]["Policy"])["Statement"]
     assert [statement["Resource"] for statement in statements if statement["Action"] == "s3:*"] == [
         "arn:aws-cn:s3:::bucket/payloads/tenants/t-1/*",
-        "arn:aws-cn:s3:::theirs/in/t-1/*",
-    ]
-
-
-def test_the_session_policy_of_a_tenant_excludes_the_upload_prefixes_of_other_tenants() -> None:
-    services = Services()
-    load_from = [DropLocation(bucket="drops", prefix=f"{tenant}/", tenant_id=tenant) for tenant in ("t-1", "t-2")]
-    services.objects_of = tenant_objects(services.clients, role=ROLE, bucket="bucket", load_from=load_from)
-    services.open("t-1")
-    statements = json.loads(services.assumed[0]["Policy"])["Statement"]
-    assert [statement["Resource"] for statement in statements if statement["Action"] == "s3:*"] == [
-        "arn:aws-cn:s3:::bucket/payloads/tenants/t-1/*",
-        "arn:aws-cn:s3:::drops/t-1/*",
+        f"arn:aws-cn:s3:::{allowed}",
     ]
 
 
@@ -196,3 +195,32 @@ def test_ten_thousand_tenants_keep_their_credentials() -> None:
         services.objects_of(f"t-{number}")
     services.open("first")
     assert len(services.assumed) == 1
+
+
+# --- Signatures -------------------------------------------------------------------------------------------------------
+# A tenant's request is never sent with the function's own credentials, whatever botocore does.
+
+
+def ignore_the_credentials(monkeypatch, _):
+    get_auth = RequestSigner.get_auth_instance
+    monkeypatch.setattr(
+        RequestSigner,
+        "get_auth_instance",
+        lambda self, **options: get_auth(self, **options | {"request_credentials": None}),
+    )
+
+
+def ignore_the_event(_, services):
+    services.clients.s3.meta.events.unregister("before-sign.s3", unique_id="claim-check-tenant")
+
+
+@pytest.mark.medium(keep_every=1)
+@pytest.mark.parametrize("change_botocore", [ignore_the_credentials, ignore_the_event])
+def test_a_request_that_botocore_signs_with_other_credentials_is_not_sent(monkeypatch, change_botocore):
+    services = Services()
+    services.open("t-1")
+    change_botocore(monkeypatch, services)
+    with pytest.raises(AccessDenied, match="did not sign an S3 request with the tenant's credentials"):
+        services.open("t-1")
+    services.clients.s3.get_object(Bucket="bucket", Key="of-the-handler")
+    assert services.read == [("t-1", "tenant-t-1"), ("of-the-handler", "own")]

@@ -10,9 +10,10 @@ from claim_check import ForeignMessages, PermanentError, Router
 from claim_check.aws.s3 import _put_error
 from claim_check.errors import InvalidSetting, PublishError
 from claim_check.settings import ConsumerSettings, DropLocation
-from tests.support.drop_world import DROPS, FILES, DropWorld, keep_file, notification, through_event_bridge
+from tests.support.drop_world import DROPS, FILES, LOCATIONS, DropWorld, keep_file, notification, through_event_bridge
 from tests.support.foreign_world import notification as through_sns
 from tests.support.harness import BUCKET, TTL_SECONDS
+from tests.support.replacements import CORRECTED, ReplacementWorld, csv_file
 
 KEY = "acme/orders.csv"
 CONTENT = b"id\n1\n"
@@ -247,3 +248,28 @@ def test_the_missing_iam_grant_is_logged_even_if_the_handler_catches_the_denial(
     world.faults.fail("put_if_absent", _put_error(ClientError({"Error": {"Code": "AccessDenied"}}, "PutObject")))
     world.receive(notification(world.drop(KEY)), handler=handle)
     assert "grant_put(pipeline.function)" in world.telemetry.events("error")[0]
+
+
+# --- Missing files ----------------------------------------------------------------------------------------------------
+# Following the advice for a partner's file that's gone before it's loaded writes each row once.
+
+
+def test_a_file_that_the_partner_has_corrected_needs_no_restoring(tmp_path):
+    world = ReplacementWorld(tmp_path, load_from=LOCATIONS)
+    for content in (csv_file(row1=2), CORRECTED):
+        world.send_body(notification(world.drop(KEY, content)))
+    world.work()
+    (message,) = world.dlq().sample().messages
+    assert "If a newer upload corrects this file, don't restore it" in message.error
+    world.assert_loaded()
+
+
+def test_a_deleted_file_is_restored(tmp_path):
+    world = ReplacementWorld(tmp_path, load_from=LOCATIONS)
+    world.send_body(notification(world.drop(KEY, CORRECTED)))
+    world.objects.delete(DROPS, KEY)
+    world.work()
+    (message,) = world.dlq().sample().messages
+    assert "Otherwise, restore it with claim-check dlq replace" in message.error
+    world.replace(CORRECTED)
+    world.assert_loaded()

@@ -10,12 +10,18 @@ from uuid import UUID
 
 import pytest
 
-from claim_check import Claim, ForeignMessages, InvalidSetting, PermanentError
-from claim_check.foreign import Decoded
-from claim_check.messages.envelope_codec import decode, to_document
+from claim_check import Claim, ForeignMessages, InvalidEvent, InvalidSetting, PermanentError, Table
+from claim_check.errors import ErrorCode, InvalidEnvelope
+from claim_check.foreign import Decoded, extended_client
+from claim_check.messages.envelope_codec import decode, encode, from_document, to_document
+from claim_check.messages.event import Event
 from claim_check.spec import object_keys
+from claim_check.spec.wire_format import TEST_PREFIX
+from claim_check.testing import run, run_batch
+from tests.support.dlq_command import Command
+from tests.support.dlq_world import DlqWorld
 from tests.support.foreign_world import CONTENT, FOREIGN, FOREIGN_BUCKET, ForeignWorld, notification, pointer, text
-from tests.support.harness import BUCKET, TENANT
+from tests.support.harness import BUCKET, EVENT_TYPE, TENANT, Sent
 from tests.support.other_producers import (
     BINARY,
     BUS_EVENT,
@@ -319,3 +325,161 @@ def test_importing_the_consumer_does_not_import_the_claim_check_foreign_package(
         "assert not {'claim_check.foreign', 'claim_check.foreign.extended_client'} & sys.modules.keys()"
     )
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
+
+
+# --- Plain JSON -------------------------------------------------------------------------------------------------------
+# Plain JSON from an existing producer is identified by the field that ``id_field`` names.
+
+
+ORDERS = Table("orders", partition_key="pk")
+PLAIN_ORDERS = ForeignMessages(id_field="orderId", tenant_id="acme", event_type="OrderPlaced")
+
+
+def store(message, tx):
+    tx.put(ORDERS, {"pk": f"{message.tenant_id}#{message.message_id}", "order": message.json()})
+
+
+def decode_the_body(message):
+    return Decoded(message_id="decoded", payload=message.body)
+
+
+def test_duplicates_are_skipped_and_other_content_is_a_conflict():
+    order = {"orderId": 0, "total": 12}
+    other_tenant = {"orderId": 0, "tenantId": "globex"}
+    bodies = [order, "\ufeff" + json.dumps(order), {"orderId": "0", "total": 13}, other_tenant]
+    result = run_batch(store, bodies, foreign=PLAIN_ORDERS)
+    assert result.rows("orders") == [{"pk": "acme#0", "order": order}, {"pk": "globex#0", "order": other_tenant}]
+    assert (result.attempts, result.dead_letters) == (2, {"body-3": "Conflict"})
+
+
+def test_the_id_field_is_the_only_argument_that_a_plain_body_needs():
+    order = {"orderId": "o-1", "total": 5}
+    named = order | {"tenantId": "acme", "eventType": "Paid"}
+    seen = []
+    result = run_batch(
+        lambda message: seen.append((message.tenant_id, message.event_type, message.json())),
+        [order, order, named],
+        foreign=ForeignMessages(id_field="orderId"),
+    )
+    assert (seen, result.dead_letters) == ([("default", "Message", order), ("acme", "Paid", named)], {})
+
+
+def test_other_formats_beside_plain_json_still_need_a_tenant():
+    event = {"specversion": "1.0", "id": "1", "source": "shop", "type": "Paid", "data": {}}
+    result = run(store, event, foreign=ForeignMessages(id_field="orderId", detect_formats=True))
+    assert result.dead_letters == {"body-1": "InvalidEnvelope"}
+
+
+def test_a_body_from_sns_is_the_same_event():
+    body = '{"orderId": "o-1"}'
+    notification = {"Type": "Notification", "TopicArn": "arn", "MessageId": "m", "Message": body}
+    result = run_batch(store, [notification, body.encode()], foreign=PLAIN_ORDERS)
+    assert (result.attempts, result.dead_letters) == (1, {})
+
+
+@pytest.mark.parametrize(
+    "body",
+    [{"id": 1}, [1], "text", *({"orderId": one} for one in (None, "", " ", True, 1.5, [1], {"a": 1}, "x" * 2000))],
+)
+def test_a_body_without_a_usable_id_is_dead_lettered_with_the_name_of_the_field(body, capsys):
+    result = run(store, body, foreign=PLAIN_ORDERS)
+    assert (result.attempts, result.dead_letters) == (0, {"body-1": "InvalidEnvelope"})
+    assert "orderId" in capsys.readouterr().err
+
+
+def test_a_decoder_comes_first():
+    foreign = ForeignMessages(
+        id_field="orderId", tenant_id="acme", event_type="E", decode=f"{__name__}:decode_the_body"
+    )
+    assert run(store, {"orderId": 1}, foreign=foreign).rows("orders")[0]["pk"] == "acme#decoded"
+
+
+def test_without_foreign_a_dict_is_the_payload_of_an_event():
+    assert run(store, {"a": 1}, tenant_id="t").rows("orders") == [{"pk": "t#event-1", "order": {"a": 1}}]
+    with pytest.raises(InvalidEvent, match="pass foreign="):
+        run_batch(store, [{"a": 1}])
+
+
+def test_a_raw_body_takes_no_fields_of_an_event():
+    with pytest.raises(InvalidSetting, match="no Event fields"):
+        run(store, {"orderId": 1}, foreign=PLAIN_ORDERS, tenant_id="globex")
+
+
+# --- Wrapped by SNS ---------------------------------------------------------------------------------------------------
+# The events of a subscription without raw message delivery can be recovered as their error advises.
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+@pytest.mark.parametrize("inline", [False, True])
+def test_a_redrive_processes_the_event_once_after_the_advised_deployment(tmp_path, monkeypatch, fifo, inline):
+    world = DlqWorld(fifo=fifo)
+    envelope = world.envelope(b"{}", inline=inline)
+    body = notification(encode(envelope))
+    with pytest.raises(InvalidEnvelope, match=r"raw message delivery.*foreign=ForeignMessages\(\)"):
+        decode(body)
+    sent = Sent(envelope, world.send_body(body))
+    world.settle()
+    assert world.dead_lettered() == [(sent.sqs_message_id, "InvalidEnvelope")]
+
+    world.foreign = ForeignMessages()
+    world.busy.meanwhile = lambda: world.queued() and world.deliver(world.consumer(foreign=world.foreign))
+    Command(world, tmp_path, monkeypatch).run("redrive", "--go")
+    assert (world.effects(sent), world.dead_ids()) == (1, [])
+
+    world.send(envelope)  # the publisher's retry, now delivered raw
+    world.settle()
+    assert (world.effects(sent), world.dead_ids()) == (1, [])
+
+
+def test_an_envelope_may_have_the_fields_of_a_notification():
+    envelope = DlqWorld().envelope()
+    assert from_document(to_document(envelope) | {"Type": "Notification", "TopicArn": "orders"}) == envelope
+
+
+# --- Payloads are data ------------------------------------------------------------------------------------------------
+# In the Extended Client's format, a small payload is the body of its message. It is never read as anything else.
+
+
+ENVELOPE = encode(ForeignWorld().envelope(b"{}", inline=True, identity=f"{TEST_PREFIX}1"))
+LOOKALIKES = {
+    "envelope": ENVELOPE,
+    "pointer": pointer("in/1"),
+    "notification": notification(ENVELOPE),
+    "confirmation": notification("", Type="SubscriptionConfirmation"),
+    "indented envelope": " " * 40 + ENVELOPE,
+}
+
+
+def publish(world, payload):
+    event = Event(
+        EVENT_TYPE, tenant_id=TENANT, message_id="m-1", payload=payload.encode(), content_type="application/json"
+    )
+    return world.producer().publish(event)
+
+
+def handled(world):
+    calls = []
+    world.deliver(world.consumer(lambda message, _: calls.append((message.message_id, message.text()))))
+    return calls
+
+
+@pytest.mark.parametrize("shape", LOOKALIKES)
+def test_a_payload_that_looks_like_a_message_travels_through_s3(shape):
+    world = ForeignWorld()
+    assert isinstance(publish(world, LOOKALIKES[shape]).payload, Claim)
+    assert handled(world) == [("m-1", LOOKALIKES[shape])]
+
+
+@pytest.mark.parametrize("shape", LOOKALIKES)
+def test_an_inline_payload_from_an_older_release_is_never_parsed_as_a_message(shape):
+    world = ForeignWorld()
+    body, attributes = extended_client.encode(world.envelope(LOOKALIKES[shape].encode(), inline=True, identity="m-1"))
+    world.send_body(body, attributes=attributes)
+    assert handled(world) == [("m-1", LOOKALIKES[shape])]
+
+
+def test_an_inline_payload_that_looks_like_an_envelope_is_not_accepted_as_one():
+    world = ForeignWorld(foreign=None)
+    publish(world, json.dumps(json.loads(ENVELOPE) | {"tenantId": "another", "idempotencyKey": "k"}))
+    assert handled(world) == []
+    assert [code for _, code in world.dead_lettered()] == [ErrorCode.INVALID_ENVELOPE]

@@ -1,6 +1,7 @@
 """The files that callers pass, in each place that takes a payload."""
 
 import codecs
+import gzip
 import hashlib
 import io
 import tempfile
@@ -190,3 +191,29 @@ def test_the_error_for_a_list_of_streamed_tar_members_suggests_a_generator(tmp_p
     with Sources(tmp_path) as sources:
         events = [event(member) for member in sources.streamed_tar_members([CONTENT, CONTENT])]
         assert "generator" in str(results_of(producer(), events)[0].error)
+
+
+# --- Unfinished files -------------------------------------------------------------------------------------------------
+# The advice for a file at EOF publishes everything that was written to it.
+
+
+@pytest.mark.parametrize("open_file", [io.BytesIO, tempfile.TemporaryFile])
+@pytest.mark.parametrize("is_gzipped", [False, True])
+def test_every_row_arrives(open_file, is_gzipped):
+    counts = []
+
+    def count_rows(message, _tx):
+        counts.append(len(message.rows()))
+
+    with open_file() as file:
+        binary = gzip.GzipFile(fileobj=file, mode="wb") if is_gzipped else file
+        text = io.TextIOWrapper(binary, encoding="utf-8")
+        text.writelines(["item,count\n", *(f"tea,{number}\n" for number in range(3000))])
+        with pytest.raises(InvalidEvent, match="first flush any text wrapper and close any gzip"):
+            run(count_rows, file)
+        text.flush()
+        if is_gzipped:
+            binary.close()
+        file.seek(0)
+        run(count_rows, file)
+    assert counts == [3000]

@@ -172,3 +172,13 @@ def test_a_dataclass_is_published_without_the_alias_that_it_reads():
 
     with pytest.raises(InvalidPayload, match="writes the key 'net_cents' but reads 'netCents'"):
         round_trip(Invoice(netCents=150))
+
+
+# --- Tiny numbers -----------------------------------------------------------------------------------------------------
+# The limit of the reference's promise that `parse` keeps a Decimal's digits.
+
+
+def test_a_number_below_the_range_of_a_float_must_be_sent_as_a_string():
+    parsed = []
+    run(lambda message, _: parsed.extend(message.parse(list[Decimal])), b'[1e-300, 1e-400, "1e-400"]')
+    assert parsed == [Decimal("1e-300"), 0, Decimal("1e-400")]

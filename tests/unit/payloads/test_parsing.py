@@ -223,16 +223,20 @@ SHAPES = {
 }
 
 
-@pytest.mark.parametrize("shape", SHAPES)
-def test_the_estimated_memory_for_parsing_json_is_close_to_the_measured_peak(shape):
-    content = json.dumps([SHAPES[shape](row) for row in range(3000)], ensure_ascii=False).encode()
+def estimate_to_peak(content):
     tracemalloc.start()
     try:
         json.loads(content.decode())
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert 0.7 < json_memory(content) / peak < 1.7
+    return json_memory(content) / peak
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_the_estimated_memory_for_parsing_json_is_close_to_the_measured_peak(shape):
+    content = json.dumps([SHAPES[shape](row) for row in range(3000)], ensure_ascii=False).encode()
+    assert 0.7 < estimate_to_peak(content) < 1.7
 
 
 @pytest.mark.parametrize("read", [lambda message: message.json(), lambda message: message.parse(list[dict])])
@@ -246,13 +250,7 @@ def test_json_of_tiny_objects_is_rejected_with_the_same_error_in_both_modes(read
 @pytest.mark.parametrize("maps", [1, 30])
 def test_the_estimate_counts_each_distinct_key_once(maps):
     content = json.dumps([{f"id-{key}": 1000 + key for key in range(90_000 // maps)}] * maps).encode()
-    tracemalloc.start()
-    try:
-        json.loads(content.decode())
-        _, peak = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
-    assert 0.7 < json_memory(content) / peak < 1.4
+    assert 0.7 < estimate_to_peak(content) < 1.4
 
 
 @pytest.mark.parametrize("one_message", [False, True])

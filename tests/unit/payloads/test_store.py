@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from uuid import UUID
 
 import pytest
 
@@ -137,3 +138,15 @@ def test_a_stream_that_is_abandoned_during_a_read_is_not_reported_as_corrupt(pay
     with pytest.raises(Unavailable, match="closed"), payloads.open(claim) as stream:
         stream.finish()
     assert responses == [second]
+
+
+# --- IDs --------------------------------------------------------------------------------------------------------------
+# How `PayloadStore` treats IDs that aren't strings.
+
+
+def test_uuid_and_integer_ids_are_equivalent_to_their_strings():
+    store, tenant = PayloadStore("bucket", objects=InMemoryObjects()), UUID(int=1)
+    claim = store.put(b"x", tenant_id=tenant, message_id=7)
+    assert claim == store.put(b"x", tenant_id=str(tenant), message_id="7")
+    with store.open(claim, tenant_id=tenant) as stream:
+        assert stream.read() == b"x"

@@ -3,17 +3,25 @@
 import gzip
 import io
 import itertools
+import subprocess
+import sys
 import tracemalloc
+import unicodedata
 import uuid
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from claim_check import DeadlineExceeded, InvalidPayload, InvalidSetting, VerifiedStream
 from claim_check.errors import ErrorCode
 from claim_check.rows import text_file
+from claim_check.rows.models import column_key
 from claim_check.spec.limits import MAX_ROW_CHARACTERS, MIB
 from claim_check.testing import run
+from tests.support import costly_inputs
 from tests.support.harness import BUCKET
 from tests.support.rows import error_of, opened, read
 
@@ -193,3 +201,20 @@ def test_the_error_for_invalid_bytes_suggests_the_encoding_argument():
 def test_an_unknown_encoding_raises_invalid_setting(encoding):
     with pytest.raises(InvalidSetting, match="encoding is"):
         read(NAMES, encoding=encoding)
+
+
+# --- Costly inputs ----------------------------------------------------------------------------------------------------
+# No small payload stalls a consumer. Each runs in its own process, because nothing else could interrupt it.
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("case", costly_inputs.CASES)
+def test_a_small_payload_is_read_or_rejected_within_a_cap_on_cpu_time(case):
+    command = [sys.executable, "-m", costly_inputs.__name__, case.__name__]
+    subprocess.run(command, cwd=Path(__file__).parents[3], check=True)
+
+
+@given(st.text("ae\u00e9\u1ec7\u0301\u0302\u0316\u0323\u0344\u0f73\u1100\u1161\uac00", min_size=1))
+def test_a_long_column_name_is_composed_like_a_short_one(ending):
+    name = "x" * 5000 + ending
+    assert column_key(name) == unicodedata.normalize("NFC", name)

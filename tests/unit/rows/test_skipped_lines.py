@@ -1,5 +1,6 @@
 """No row is lost in silence to ``title_rows`` or ``footer_rows``, or to the advice to state them."""
 
+import re
 from dataclasses import dataclass, make_dataclass, replace
 from decimal import Decimal
 
@@ -8,7 +9,7 @@ import pytest
 from claim_check import FileFormat, InvalidPayload
 from claim_check.testing import run
 from tests.support.replacements import ReplacementWorld, Row, csv_file, save
-from tests.support.rows import error_of, opened, read
+from tests.support.rows import error_of, opened, read, read_with_rejects
 
 
 @dataclass
@@ -347,3 +348,103 @@ def test_a_single_line_is_a_header_unless_it_looks_like_data():
     assert read("item,Q1,Price ($/100 g)\n") == []
     assert "looks like a row of data" in error_of("a,$14.00\n")
     assert "looks like a row of data" in error_of("a,12%\n")
+
+
+# --- Footer advice ----------------------------------------------------------------------------------------------------
+# An error never suggests a footer that would skip good rows.
+
+
+def suggested_footers(content, model):
+    return [int(rows) for rows in re.findall(r"footer_rows=([1-9]\d*)", error_of(content, model, max_rejects=0))]
+
+
+@pytest.mark.parametrize(
+    "content, model",
+    [
+        (ORDERS + "cancelled\no-3,1.00\no-4,2.00\no-5,4.00\n", Order),
+        (ORDERS + "cancelled\no-3,\n", None),
+        (ORDERS + "Second page,continued\no-3,1.00\n", Order),
+        (ORDERS + "Subtotal,44.00\no-3,1.00\n", Order),
+        ("name,city\nAnn,Rome\nBo\nCy,Oslo\n", None),
+        (JSON_ORDERS + 'cancelled\n{"id": "o-3", "amount": 1}\n', Order),
+    ],
+)
+def test_no_footer_is_suggested_above_a_row(content, model):
+    assert suggested_footers(content, model) == []
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        ORDERS + "End of report\nTotal,44.00\n",
+        ORDERS + "Total,44.00\nAverage,22.00\nExported today,\n",
+        ORDERS + "Total,44.00\nExported today\n",
+        ORDERS + "Total,44.00\nAverage,22.00\n\nExported today\n",
+        ORDERS + ",44.00\nExported today\n",
+        JSON_ORDERS + "End of report\n2 rows\n",
+    ],
+)
+def test_a_suggested_footer_keeps_every_row(content):
+    [rows] = suggested_footers(content, Order)
+    assert [order.id for order in read(content, Order, format=FileFormat(footer_rows=rows))] == ["o-1", "o-2"]
+
+
+def test_no_footer_is_suggested_that_would_turn_an_earlier_total_into_data():
+    content = ORDERS + "Total,44.00\nExported by,Ann\nEnd of report\n"
+    assert suggested_footers(content, None) == []
+
+
+def test_the_advice_for_a_footer_that_is_too_short_includes_the_total():
+    content = ORDERS + "Total,44.00\nExported today\nEnd of report\n"
+    assert "footer_rows=3" in error_of(content, Order, max_rejects=0, format=FileFormat(footer_rows=1))
+
+
+def test_advice_to_skip_lines_that_could_be_rows_says_when_that_is_safe():
+    model = make_dataclass("Row", [("item", str), ("count", int)])
+    assert "only if they never hold data" in error_of("item,count\ntea,1\nmilk,pending\n", model, max_rejects=0)
+    listed = FileFormat(columns=["item", "count"])
+    assert "if every file has this header" in error_of("tea,1\nitem,count\nmilk,2\n", format=listed)
+    assert read("tea,1\nmilk,2\n", model, format=listed) == [model("tea", 1), model("milk", 2)]
+
+
+# --- Totals -----------------------------------------------------------------------------------------------------------
+# Rows of totals are rejects, and data that resembles them is not.
+
+
+FILES = {
+    "a rejected amount": "a,1 / b,free / c,2 / *Total,10",
+    "rounded": "a,3.33 / b,3.33 / c,3.33 / *Total,10.00",
+    "rounded, above a note": "a,3.33 / b,3.33 / c,3.33 / *Total,10.00 / Exported by Ann,",
+    "subtotals": "a,1 / b,2 / *Subtotal,3 / c,4 / *Subtotal,4 / *Total:,7",
+    "a total for each group": "a,1 / b,2 / *Total,3 / c,4 / d,5 / *Total,9 / e,1",
+    "Excel": "East,1 / East,2 / *East Total,3 / West,4 / *West Total,4 / *Grand Total,7",
+    "a group with a rejected amount": "East,1 / East,x / *East Total,3 / West,4",
+    "statistics": "a,1 / b,2 / *Total,3 / *Count,2 / *Max,2",
+    "average": "a,1 / b,2 / *Average,1.5",
+    "a longer label": "a,1 / b,2 / *Total 2026,3",
+    "no label": "a,1 / b,2 / *,3",
+    "no label, then a count": "a,1 / b,2 / *,3 / *Count,2",
+    "a currency": "a,1,EUR / b,2,EUR / *Total,3,EUR",
+    "a longer label and a currency": "a,EUR,1 / b,EUR,2 / *Total amount,EUR,3",
+    "currency signs": "a,$1.50 / b,-$0.50 / c,$2 / *Total,$3.00",
+    "currency signs and a longer label": "a,1 € / b,2 € / *Total due,3 €",
+    "currency signs and accounting notation": "a,$5 / b,($2) / *Total,$3",
+    "a last customer with a currency sign": "Shell,$5 / BP,$1 / Total,$7",
+    "a last article with details": "a,EUR,1 / b,EUR,2 / Total Care,EUR,4",
+    "a customer": "Shell,5 / Total,5 / BP,7 / Total,9 / Esso,1",
+    "a last customer with details": "Shell,5,London / Total,7,Paris",
+    "articles": "a,1 / b,2 / Total Care,3 / Colgate,4 / Colgate Total,5 / Total Care,6",
+    "a person": "Ann,1 / Max,1",
+    "a missing name": "a,1 / b,2 / ,4",
+    "names are often missing": "a,1 / ,2 / ,3",
+}
+"""The rows below the header. An asterisk marks each total."""
+
+
+@pytest.mark.parametrize("name", FILES)
+def test_total_rows_are_rejected_and_similar_data_rows_are_not(name):
+    lines = FILES[name].split(" / ")
+    header = ",".join(["name", "amount", "detail"][: lines[0].count(",") + 1])
+    _, rejects = read_with_rejects("\n".join([header, *lines]).replace("*", ""))
+    totals = [number for number, line in enumerate(lines, start=2) if line.startswith("*")]
+    assert rejects == [(number, "is a total of the rows above it") for number in totals]

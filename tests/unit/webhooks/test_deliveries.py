@@ -1,5 +1,6 @@
 """The data of an event never decides where it is delivered, and every valid envelope is delivered."""
 
+import base64
 import hashlib
 import json
 from dataclasses import replace
@@ -12,7 +13,9 @@ from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim
 from claim_check.publish.invocation import to_event
+from claim_check.settings import ForeignMessages
 from claim_check.spec.wire_format import ENDPOINT, STORED
+from claim_check.webhooks import delivery_id
 from claim_check.webhooks.https import Answer
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import EVENT_TYPE, TENANT
@@ -192,3 +195,58 @@ def test_each_endpoint_gets_one_request_if_the_other_form_resumes_a_dispatch(mon
     deliveries.settle()
     assert sorted(url for _, url, _, _ in deliveries.requests) == urls
     assert [code for _, code in world.dead_lettered()] == [ErrorCode.CONFLICT] * 10
+
+
+# --- CloudEvents ------------------------------------------------------------------------------------------------------
+# A CloudEvent can carry any content in its message, and the receiver learns which type it has.
+
+
+@pytest.fixture
+def one_endpoint(monkeypatch):
+    return Deliveries(monkeypatch, InMemoryEndpoints("https://a"))
+
+
+def deliver(one_endpoint, content_type, content):
+    event = {"specversion": "1.0", "id": "1", "source": "erp", "type": EVENT_TYPE, "datacontenttype": content_type}
+    world = one_endpoint.world
+    world.send_body(json.dumps(event | {"data_base64": base64.b64encode(content).decode()}))
+    foreign = ForeignMessages(tenant_id=TENANT)
+    world.settle(
+        lambda: world.consumer(lambda message, _: one_endpoint.handler.handle(message), access="none", foreign=foreign)
+    )
+    ((_, _, body, _),) = one_endpoint.requests
+    return body
+
+
+@pytest.mark.parametrize(
+    "content_type, content",
+    [("text/csv", b"a,b\n1,2\n"), ("text/csv; charset=utf-8", b"42\n"), ("image/png", b"\x89PNG")],
+)
+def test_a_payload_keeps_its_content_type_and_fingerprint(one_endpoint, content_type, content):
+    assert deliver(one_endpoint, content_type, content)["payload"]["contentType"] == content_type
+    fingerprints = {row.fingerprint for row in one_endpoint.world.table.rows.values()}
+    assert fingerprints == {f"{hashlib.sha256(content).hexdigest()}:{EVENT_TYPE}:1"}
+
+
+@pytest.mark.parametrize("content_type, data", [("application/vnd.erp+json", 7), ("text/plain", {"a": 1}), (None, [1])])
+def test_json_arrives_in_the_request(one_endpoint, content_type, data):
+    assert deliver(one_endpoint, content_type, json.dumps(data).encode())["data"] == data
+
+
+def test_a_malformed_content_type_does_not_stop_the_delivery(one_endpoint):
+    assert deliver(one_endpoint, "tëxt", b"a,b")["payload"]["contentType"] == "application/octet-stream"
+
+
+def test_a_delivery_that_was_queued_as_json_is_still_a_duplicate(one_endpoint):
+    queued = Event(
+        EVENT_TYPE,
+        tenant_id=TENANT,
+        message_id=delivery_id("erp#1", "e-0"),
+        payload=b"a,b",
+        content_type="application/json",
+    )
+    object.__setattr__(queued, "domain_ref", {ENDPOINT: "e-0"})  # only the handler can set this key
+    one_endpoint.handler.producer.publish(queued)
+    deliver(one_endpoint, "text/csv", b"a,b")
+    assert [row.state for row in one_endpoint.world.table.rows.values()] == ["COMPLETED"] * 2
+    assert not one_endpoint.world.queue.messages(one_endpoint.world.dlq_url)

@@ -1,4 +1,4 @@
-"""A producer that's created inside ``mock_aws`` is mocked, whatever the process did before."""
+"""The session that the library's clients share."""
 
 import os
 import subprocess
@@ -6,7 +6,11 @@ import sys
 
 import pytest
 
-from claim_check.aws.session import shared
+from claim_check.aws.session import Clients, shared
+
+# --- Moto -------------------------------------------------------------------------------------------------------------
+# A producer that's created inside ``mock_aws`` is mocked, whatever the process did before.
+
 
 START = """
 import os
@@ -67,3 +71,17 @@ def test_outside_a_mock_the_session_outlasts_changes_to_the_environment(monkeypa
     first = shared()
     monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-north-1")
     assert shared() is first
+
+
+# --- STS --------------------------------------------------------------------------------------------------------------
+# The shared session uses the Regional STS endpoint.
+
+
+def test_sts_uses_the_regional_endpoint_even_if_boto3_defaults_to_the_global_one(monkeypatch):
+    monkeypatch.setenv("AWS_STS_REGIONAL_ENDPOINTS", "legacy")
+    monkeypatch.setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")
+    monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test")
+    monkeypatch.delenv("AWS_PROFILE", raising=False)
+    assert Clients().client("sts").meta.endpoint_url == "https://sts.eu-west-1.amazonaws.com"
