@@ -22,16 +22,15 @@ router = Router()  # the pipeline's handler is "orders.handler:router"
 
 
 @router.on("OrderPlaced")
-def place(message: Message, tx: Transaction) -> None:
-    order = message.parse(Order)
+def place(order: Order, message: Message, tx: Transaction) -> None:
     key = {"id": f"{message.tenant_id}#{order.id}"}
     stored = tx.get(ORDERS, key) or key  # the cancellation can arrive first
     tx.put(ORDERS, {**stored, "total": order.total})
 
 
 @router.on("OrderCanceled")
-def cancel(message: Message, tx: Transaction) -> None:
-    key = {"id": f"{message.tenant_id}#{message.parse(OrderId).id}"}
+def cancel(order: OrderId, message: Message, tx: Transaction) -> None:
+    key = {"id": f"{message.tenant_id}#{order.id}"}
     stored = tx.get(ORDERS, key) or key
     tx.put(ORDERS, {**stored, "canceled": True})  # final; if it can be undone, compare versions instead
 
