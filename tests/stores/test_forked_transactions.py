@@ -7,9 +7,11 @@ import aws_lambda_powertools  # noqa: F401 - the consumer then adapts its logger
 import pytest
 
 from claim_check import Table, Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.errors import InvalidSetting
 from claim_check.handler import contexts
 from claim_check.handler.frameworks import orms
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import PostgresOutbox
 from claim_check.testing import run
@@ -56,7 +58,12 @@ def test_a_child_can_commit_its_own_transaction_while_the_parent_holds_locks(dat
 
     with outbox.transaction(Runtime()) as tx:
         insert(tx, 1)
-        with tx._taking, tx.state.lock, tx.state._beginning, tx.state.connection.lock:
+        with (
+            unit_of(tx)._taking,
+            unit_of(tx).state.lock,
+            unit_of(tx).state._beginning,
+            unit_of(tx).state.connection.lock,
+        ):
             assert succeeds_in_child(write)
     assert written(database) == [1, 2]
 
@@ -65,7 +72,7 @@ def test_a_child_cannot_write_in_its_parents_transaction(database, outbox):
     with outbox.transaction(Runtime()) as tx:
         connection = tx.connection
         insert(tx, 1)
-        with tx._taking, tx.state.lock, tx.state._beginning:
+        with unit_of(tx)._taking, unit_of(tx).state.lock, unit_of(tx).state._beginning:
             for use in (lambda: insert(tx, 2), lambda: connection.execute("SELECT 1"), tx.join, tx.commit):
                 assert is_rejected_in_child(use)
     assert written(database) == [1]
@@ -73,7 +80,7 @@ def test_a_child_cannot_write_in_its_parents_transaction(database, outbox):
 
 def test_a_child_cannot_add_to_its_copy_of_a_dynamodb_transaction():
     table = Table("rows", partition_key="pk")
-    tx = Transaction(Deadline(Runtime(), 60))
+    tx = Transaction(DynamoDbUnit(Deadline(Runtime(), 60)))
     assert is_rejected_in_child(lambda: tx.put(table, {"pk": "1"}))
     assert is_rejected_in_child(lambda: tx.append(table, {"pk": "1"}, "list", [1], most=1))
 

@@ -20,6 +20,7 @@ from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
 from claim_check.dynamodb.inbox import DynamoDbInbox, inbox_item, inbox_row
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.inbox import Guard, Inbox, InboxRow, InboxTable, Refused, Taken, WriteRefused, may_take, taken
 from claim_check.inbox.kept_messages import COPY_BYTES
 from claim_check.inbox.rows import NEVER, Position
@@ -294,7 +295,9 @@ def test_taking_a_lease_preserves_the_checkpoint_of_a_resumable_load(case: Case,
     assert case.table.replace(first, guard=stale) == Refused(case.read(first.key))
     with case.table.transaction(Deadline(ManualClock().runtime(), 60), lambda: None) as tx:
         case.write(tx, *names_of(1))
-        assert isinstance(case.table.complete(done(first), guard=stale, writes=tx.end(), token=first.owner), Refused)
+        assert isinstance(
+            case.table.complete(done(first), guard=stale, writes=unit_of(tx).end(), token=first.owner), Refused
+        )
     assert case.read(first.key).position == position
     assert case.table.replace(row, guard=replace(stale, fingerprint=row.fingerprint)) is None
 
@@ -321,7 +324,7 @@ def handle(
     with case.table.transaction(Deadline(ManualClock().runtime(), 60), lambda: None) as tx:
         for name in names:
             case.write(tx, name)
-        return case.table.complete(done(row), guard=guard, writes=tx.end(), token=row.owner)
+        return case.table.complete(done(row), guard=guard, writes=unit_of(tx).end(), token=row.owner)
 
 
 def names_of(number: int) -> list[str]:

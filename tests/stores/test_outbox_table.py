@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 from claim_check.aws.session import Clients
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.dynamodb.writes import Condition, Table
 from claim_check.errors import (
     AlreadyStaged,
@@ -167,7 +168,7 @@ def test_a_failed_condition_on_the_applications_own_item_raises_its_error(real: 
 
 def test_a_commit_repeated_with_the_same_token_succeeds(items: Case) -> None:
     assert isinstance(items.table, OutboxItems)
-    tx = Transaction(Deadline(items.runtime, 60))
+    tx = Transaction(DynamoDbUnit(Deadline(items.runtime, 60)))
     items.table.stage(row_of(), tx)
     assert [items.table.commit(tx.writes, token="a" * 36) for _ in range(2)] == [None, None]
 

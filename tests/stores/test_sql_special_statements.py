@@ -7,6 +7,7 @@ import pytest
 import sqlalchemy as sa
 
 from claim_check.handler.commit import CommitUnavailable
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.runtime import Deadline
 from claim_check.sql import Database, PostgresInbox
 from claim_check.testing import run
@@ -112,7 +113,7 @@ def test_the_librarys_lock_timeout_is_still_recognized_after_reset_all(database,
             tx.connection.execute("RESET ALL")
             with suppress(psycopg.errors.LockNotAvailable), tx.connection.transaction():
                 tx.connection.execute("SELECT pg_advisory_xact_lock(1)")
-            tx.end().commit()
+            unit_of(tx).end().commit()
 
     with psycopg.connect(url) as other:
         other.execute("SELECT pg_advisory_xact_lock(1)")

@@ -10,6 +10,7 @@ import pytest
 from psycopg.pq import TransactionStatus
 
 from claim_check.errors import DeadlineExceeded, ErrorCode
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.sql import Database, PostgresInbox
 from claim_check.testing import run
 from tests.support.harness import Fakes
@@ -129,7 +130,7 @@ def test_a_late_heartbeat_of_a_finished_message_stays_out_of_the_next_transactio
 
     def handle(_, tx):
         tx.connection.execute(LOCK)
-        deadlines.append(tx._deadline)
+        deadlines.append(unit_of(tx).deadline)
         processes.append(tx.connection.info.backend_pid)
         if len(processes) == 2:
             working.wait()
@@ -297,12 +298,12 @@ def test_a_heartbeat_does_not_pass_for_a_running_statement(world, database, stat
 
     def handle(_, tx):
         def check_during_heartbeat(*arguments):
-            delattr(tx.state, check)
-            with heartbeat_in_flight(tx.state):
-                getattr(tx.state, check)(*arguments)
+            delattr(unit_of(tx).state, check)
+            with heartbeat_in_flight(unit_of(tx).state):
+                getattr(unit_of(tx).state, check)(*arguments)
 
         tx.connection.execute(LOCK)
-        setattr(tx.state, check, check_during_heartbeat)
+        setattr(unit_of(tx).state, check, check_during_heartbeat)
         tx.connection.execute(statement)
 
     world.deliver(world.consumer(handle, table=PostgresInbox(database)))

@@ -21,6 +21,7 @@ from psycopg.rows import dict_row
 
 from claim_check.errors import DeadlineExceeded, ErrorCode, Unavailable
 from claim_check.handler.message import Message
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.inbox import Guard, HeldLease, InboxRow, Refused
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import Database, PostgresInbox, Transaction
@@ -383,7 +384,7 @@ def test_a_long_statement_is_canceled_at_the_messages_deadline(
     pipeline: Pipeline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise the function times out, and the message counts as one that crashes its process."""
-    monkeypatch.setattr("claim_check.sql.transaction._GRACE_SECONDS", 0)
+    monkeypatch.setattr("claim_check.sql.unit_of_work._GRACE_SECONDS", 0)
     began = time.monotonic()
 
     def sleep(_: Message, tx: Transaction) -> None:
@@ -564,7 +565,7 @@ def test_a_rejected_commit_leaves_no_payload_in_the_server_log(database: Databas
     row = InboxRow(key="unknown", state="COMPLETED", consumer="c", sqs_message_id="s", message="confidential")
     with table.transaction(Deadline(Runtime(), 60), lambda: None) as tx:
         tx.connection.execute("SELECT 1")
-        lost = table.complete(row, guard=Guard(owner="o", state="IN_PROGRESS"), writes=tx.end(), token="")
+        lost = table.complete(row, guard=Guard(owner="o", state="IN_PROGRESS"), writes=unit_of(tx).end(), token="")
     assert lost == Refused(None)
     ((folder,),) = database.execute(b"SHOW data_directory")
     log = Path(folder, "log").read_text(encoding="utf-8")

@@ -9,6 +9,7 @@ from contextlib import closing, contextmanager
 from claim_check import Event, Table, sql
 from claim_check.aws import wiring
 from claim_check.dynamodb.client import from_dynamodb
+from claim_check.handler.unit_of_work import unit_of
 from tests.support.stored_data import CONSUMER, EVENT_TYPE, TENANT, Pipeline
 
 REGIONS = 7
@@ -117,7 +118,7 @@ def _stored(pipeline):
 
 def load_as_loop(tx, items, apply, digest=""):
     """Commit items one by one, and store the position that ``tx.resumable`` stored up to release 0.21."""
-    progress = tx._progress
+    progress = unit_of(tx).call.progress
     advance = progress.advance
     progress.advance = lambda writes, position: advance(writes, position._replace(digest=digest))
     return tx.load(items, apply, size=1)

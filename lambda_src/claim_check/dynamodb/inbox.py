@@ -31,6 +31,7 @@ from claim_check.dynamodb.client import (
 )
 from claim_check.dynamodb.message_compression import with_compressed_message, with_plain_message
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import InvalidEnvelope, ReadRefused
 from claim_check.inbox import Guard, InboxRow, Refused, Taken, WriteRefused, taken
@@ -105,7 +106,7 @@ class DynamoDbInbox:
     # --- InboxTable -------------------------------------------------------------------------------------------------
 
     def transaction(self, deadline: Deadline, end_reading: object) -> AbstractContextManager[Transaction]:  # noqa: ARG002 - DynamoDB takes no locks
-        return nullcontext(Transaction(deadline, self._reader))
+        return nullcontext(Transaction(DynamoDbUnit(deadline, self._reader)))
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
         item = inbox_item(wanted)

@@ -26,8 +26,6 @@ from claim_check.handler.commit import (
     TransactionConflict,
     report_repeat,
 )
-from claim_check.handler.contexts import own_log_keys
-from claim_check.handler.frameworks.orms import watching_orms
 from claim_check.payloads.room import StartOver
 from claim_check.runtime import blocking_call
 from claim_check.spec.backoff import Backoff
@@ -69,24 +67,23 @@ class CallLoop:
         self._interrupted_batch: CallLoop | None = None
         self.has_restarted_load = False
 
-    def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
+    def of_handler(self, call: Callable[[], _Result], permit: Permit) -> _Result:
         """Run ``call``, which opens the payload, calls the handler, and commits, until a repeat wouldn't help."""
         telemetry = self.runtime.telemetry
         permit.paths.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
-        with own_log_keys(), watching_orms(effect_token):
-            try:
-                with self._deadline.excusing_timeout(self._excuse):
-                    result = self._call_until_done(call, permit)
-            except DeadlineExceeded as error:
-                has_lost_time = self.turn.has_waited or self._has_lost_much_time or self._losses_to_rivals > 0
-                if has_lost_time and self._deadline.remaining() <= 0 and not error.refunded:
-                    raise NoTurn(_NO_TURN) from error
-                raise
-            else:
-                self.turn.win()
-                return result
-            finally:
-                self.turn.leave()
+        try:
+            with self._deadline.excusing_timeout(self._excuse):
+                result = self._call_until_done(call, permit)
+        except DeadlineExceeded as error:
+            has_lost_time = self.turn.has_waited or self._has_lost_much_time or self._losses_to_rivals > 0
+            if has_lost_time and self._deadline.remaining() <= 0 and not error.refunded:
+                raise NoTurn(_NO_TURN) from error
+            raise
+        else:
+            self.turn.win()
+            return result
+        finally:
+            self.turn.leave()
 
     def _excuse(self) -> NoTurn | None:
         """Excuse a handler that's still running. It may hang every time, so a brief conflict isn't enough."""

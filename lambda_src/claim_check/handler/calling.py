@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import inspect
 import math
-import sys
-import warnings
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from contextlib import nullcontext
 from contextvars import ContextVar
-from functools import cache, partial, wraps
-from types import AsyncGeneratorType, CoroutineType, FrameType, FunctionType, GeneratorType, MethodType
+from functools import partial, wraps
+from types import AsyncGeneratorType, FunctionType, GeneratorType, MethodType
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar, cast
 
 from claim_check.errors import (
@@ -26,13 +24,14 @@ from claim_check.errors import (
     RetryLater,
     UnsupportedVersion,
 )
-from claim_check.handler.commit_checks import current_transaction, recording_refusals, refuse
 from claim_check.handler.futures import is_future, wait_for_futures_in
 from claim_check.handler.message import Message
 from claim_check.handler.signatures import FITTED, fit_of, hides_model, is_our_wrapper
+from claim_check.handler.unit_of_work import find_unit
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.room import StartOver
+from claim_check.private_apis.forgotten_awaits import watch_for_forgotten_awaits
 from claim_check.runtime import Deadline
 from claim_check.telemetry.own_code import ROUTES
 
@@ -284,10 +283,10 @@ def blocking(
     @wraps(handler, assigned=())  # a partial can have attributes of its own
     @wraps(function)
     def call(*arguments: object) -> object:
-        transaction = arguments[-1] if arguments else None  # other callbacks, such as decoders, get no transaction
+        unit = find_unit(arguments[-1]) if arguments else None  # other callbacks, such as decoders, get no transaction
+        deadline = unit.deadline if unit else None
         try:
-            with recording_refusals(transaction):
-                deadline = getattr(transaction, "_deadline", None)
+            with unit.as_current() if unit else nullcontext():
                 result = _finished(handler(*fit(arguments)), function, deadline, in_iterators=in_iterators)
         except AttributeError as error:
             if error.name in _LAMBDA_CONTEXT and any(error.obj is argument for argument in arguments):
@@ -307,13 +306,6 @@ def blocking(
 
     setattr(call, FITTED, True)
     return call
-
-
-def message_of(transaction: object) -> Message | None:
-    """Return the message that a transaction belongs to, or else the one that the running handler was given."""
-    call = getattr(transaction, "_call", None) or getattr(current_transaction(), "_call", None)
-    message = getattr(call, "message", None)
-    return message if isinstance(message, Message) else None
 
 
 def name_of(function: object) -> str:
@@ -385,37 +377,3 @@ def _attempts_allowed(error: Exception) -> float:
     if error.permanent:
         return 0
     return error.attempt_limit or math.inf
-
-
-_HOOK: Final = "_warn_unawaited_coroutine"
-_NOT_AWAITED: Final = (
-    "the async function {} was called without await, so it never ran, and nothing was committed. Fix: await it, in a "
-    "function that's async too"
-)
-
-
-@cache
-def watch_for_forgotten_awaits() -> None:
-    """Fail the commit after a statement such as ``save(tx)``, where ``save`` is an async function and so never runs.
-
-    Python reports a coroutine that's dropped unstarted only by calling a function in `warnings`, which this wraps.
-    """
-    warn = getattr(warnings, _HOOK)
-
-    def refuse_and_warn(coroutine: CoroutineType[Any, Any, Any]) -> None:
-        transaction, frame = current_transaction(), coroutine.cr_frame
-        has_transaction = frame and transaction and any(value is transaction for value in frame.f_locals.values())
-        if has_transaction and _discards_result_of_call(sys._getframe(1)):  # noqa: SLF001 - documented
-            with suppress(InvalidSetting):
-                refuse(InvalidSetting(_NOT_AWAITED.format(coroutine.__qualname__)))
-        warn(coroutine)
-
-    setattr(warnings, _HOOK, refuse_and_warn)
-
-
-def _discards_result_of_call(frame: FrameType) -> bool:
-    """Tell such a statement from right code that drops a coroutine, as a task does that's canceled in time."""
-    from opcode import opname  # rarely needed
-
-    names = [opname[code] for code in frame.f_code.co_code[: frame.f_lasti + 1 : 2] if opname[code] != "CACHE"]
-    return names[-1] == "POP_TOP" and names[-2].startswith("CALL")

@@ -6,19 +6,14 @@ apply the writes again. See docs/internals/protocol.md#at-the-commit.
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, TypeVar
+from collections.abc import Callable, Mapping
+from typing import Final, TypeVar
 
 from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, LostLease, TransactionLimit, Unavailable
 from claim_check.payloads.room import StartOver
 from claim_check.runtime import Deadline, Runtime, blocking_call
 from claim_check.spec.backoff import Backoff
 from claim_check.telemetry import span
-
-if TYPE_CHECKING:
-    from claim_check.inbox import HandlerTransaction
 
 _COMMIT_BACKOFF: Final = Backoff(base=0.1, cap=1.0)
 
@@ -111,11 +106,6 @@ def report_repeat(
 MAX_CALLS: Final = 20
 """The most times that a handler is called in one attempt if it keeps losing races."""
 
-_TORN_READS: Final = (
-    "the handler raised an error, but the items it read with tx.get() kept changing on every call. Fix: put the "
-    "messages that change these items into one FIFO group. Changing a deployed queue to FIFO replaces it and its DLQ"
-)
-
 
 class LostRace(Exception):
     """Another writer may have changed the data first. Nothing was committed, and calling the handler again may succeed.
@@ -147,38 +137,7 @@ class NoTimeAfterRace(Outraced):
     """Another writer may have changed the handler's data first, and there's no time to call the handler again."""
 
 
-class RacingTransaction(ABC):
-    """An optimistic transaction, which holds no locks and detects conflicting writers when it commits."""
-
-    @abstractmethod
-    def _error_of_refusal(self, index: int) -> Exception:
-        """Return the error for a rejected write. It's a `LostRace` if calling the handler again may succeed."""
-
-    @abstractmethod
-    def _has_torn_reads(self) -> bool:
-        """Whether the reads may be inconsistent, because another writer committed between them."""
-
-
 def is_interruption(error: BaseException) -> bool:
     """Whether an error comes from the consumer or the infrastructure, rather than from the data being processed."""
     is_refunded = isinstance(error, ConsumeError) and error.refunded
     return is_refunded or isinstance(error, LostLease | DeadlineExceeded | StartOver)
-
-
-def error_of_refusal(transaction: HandlerTransaction, index: int) -> Exception:
-    if isinstance(transaction, RacingTransaction):
-        return transaction._error_of_refusal(index)  # noqa: SLF001 - same module
-    return transaction.refusal(index)
-
-
-@contextmanager
-def errors_of_consistent_reads(transaction: object) -> Iterator[None]:
-    """Convert an error in the block to `LostRace` if inconsistent reads may have caused it."""
-    try:
-        yield
-    except Exception as error:
-        if is_interruption(error) or not isinstance(transaction, RacingTransaction):
-            raise
-        if transaction._has_torn_reads():  # noqa: SLF001 - same module
-            raise LostRace(CommitFailed(_TORN_READS)) from error
-        raise

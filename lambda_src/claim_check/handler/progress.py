@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, WorkerStopped
 from claim_check.handler.commit import is_interruption
@@ -47,6 +47,11 @@ class Paused(ConsumeError):
     refunded = True
 
 
+class _Loads(Protocol):
+    def finish(self, error: Exception | None) -> Position:
+        """Check the state that the handler left its loads in, and return their position, including skipped items."""
+
+
 @dataclass(kw_only=True, slots=True)
 class Progress:
     """The state of one call's loads, and the attempt's callbacks that commit them. It's built on first use.
@@ -62,8 +67,7 @@ class Progress:
         has_failed_before: Whether the previous call failed. If so, a load starts with small batches, to commit as much
             as it can before failing again.
         committed: The position that is committed now.
-        finish_loads: Takes the handler's error, if any, checks the state of its loads, and returns the position that
-            they reached. The first ``tx.load`` call sets it.
+        loads: Runs the handler's ``tx.load`` calls. It's None until the first one.
         place: A label for the items being processed, such as ``item 7``, for use in error reports.
         failure: The error that ended a load. The call fails even if the handler catches it.
     """
@@ -78,7 +82,7 @@ class Progress:
     is_replacement: bool
     has_failed_before: bool
     committed: Position = field(init=False)
-    finish_loads: Callable[[Exception | None], Position] | None = field(default=None, init=False)
+    loads: _Loads | None = field(default=None, init=False)
     place: str | None = field(default=None, init=False)
     failure: Exception | None = field(default=None, init=False)
 
@@ -103,7 +107,7 @@ class Progress:
 
         The handler may raise an ``error`` of its own in place of a load's.
         """
-        reached = Position() if self.finish_loads is None else self.finish_loads(error)
+        reached = Position() if self.loads is None else self.loads.finish(error)
         if self.failure is not None and (error is None or is_interruption(self.failure)):
             raise self.failure
         if error is None and (reached.loops < self.start.loops or reached.items < self.start.items):

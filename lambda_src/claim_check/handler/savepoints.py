@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import count, takewhile
 from typing import Final, NamedTuple, TypeVar
 
-from claim_check.handler.commit_checks import current_transaction
+from claim_check.handler.unit_of_work import current_unit
 
 _Result = TypeVar("_Result")
 
@@ -64,7 +64,7 @@ _origin: Final[ContextVar[_Origin]] = ContextVar("the savepoints of a task", def
 
 def _current_origin() -> _Origin:
     origin = _origin.get()
-    return _Origin(origin.savepoint, origin.is_traced or current_transaction() is not None)
+    return _Origin(origin.savepoint, origin.is_traced or current_unit() is not None)
 
 
 def inside_current_savepoints(function: Callable[..., _Result]) -> Callable[..., _Result]:

@@ -74,7 +74,6 @@ from claim_check.inbox.rows import (
 )
 from claim_check.inbox.store import (
     Guard,
-    HandlerTransaction,
     InboxReader,
     InboxStore,
     InboxTable,
@@ -93,7 +92,6 @@ __all__ = [
     "SKIPPED",
     "UNLIMITED_ATTEMPTS",
     "Guard",
-    "HandlerTransaction",
     "HeldLease",
     "Inbox",
     "InboxReader",

@@ -11,7 +11,6 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Protocol
 
-from claim_check.errors import ConsumeError
 from claim_check.inbox.rows import InboxRow
 from claim_check.spec.tables import InboxState
 
@@ -85,19 +84,6 @@ class WriteRefused:
     index: int
 
 
-class HandlerTransaction(Protocol):
-    """The ``tx`` that a handler receives. Each store adds its own methods for reading and writing."""
-
-    def load(self, items: Iterable[Any], apply: Callable[[list[Any], Any], object], size: int | None = None) -> int:
-        """See `claim_check.handler.transaction.BaseTransaction.load`."""
-
-    def end(self) -> Any:
-        """Return the writes to commit. Any later write raises an error, since it would be lost."""
-
-    def refusal(self, index: int) -> ConsumeError:
-        """Return the error to raise if the write at ``index`` is rejected."""
-
-
 class InboxTable(Protocol):
     """Conditional writes of inbox rows. Each one is atomic.
 
@@ -112,10 +98,8 @@ class InboxTable(Protocol):
         It takes the consumer's name and the most seconds to hold the lock. See `claim_check.sharing.turns`.
         """
 
-    def transaction(
-        self, deadline: Deadline, end_reading: Callable[[], None]
-    ) -> AbstractContextManager[HandlerTransaction]:
-        """Open a transaction for a handler. Anything that `complete` hasn't committed is discarded when the block ends.
+    def transaction(self, deadline: Deadline, end_reading: Callable[[], None]) -> AbstractContextManager[Any]:
+        """Open a ``tx`` for a handler. Anything that `complete` hasn't committed is discarded when the block ends.
 
         Writes are rejected after the ``deadline``. ``end_reading`` reads and verifies the rest of the payload. It's
         called before anything is locked, so that no lock is held during a download.
@@ -132,7 +116,7 @@ class InboxTable(Protocol):
         """Write ``row`` if the stored row matches ``guard``, or, without one, doesn't exist. Return None on success."""
 
     def complete(self, row: InboxRow, *, guard: Guard, writes: Any, token: str) -> Refused | WriteRefused | None:
-        """Commit ``row`` and the result of `HandlerTransaction.end` if ``guard`` matches. Return None on success.
+        """Commit ``row`` and the result of `UnitOfWork.end` if ``guard`` matches. Return None on success.
 
         ``token`` has up to 36 characters, and lets the database recognize a repeated request.
 

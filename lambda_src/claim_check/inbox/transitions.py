@@ -41,7 +41,7 @@ from claim_check.inbox.rows import (
     Status,
     replaced_key,
 )
-from claim_check.inbox.store import Guard, HandlerTransaction, InboxTable, Taken, WriteRefused
+from claim_check.inbox.store import Guard, InboxTable, Taken, WriteRefused
 from claim_check.messages.payload_kinds import ComparedClaim, Inline
 from claim_check.runtime import Retry, Runtime
 from claim_check.spec import tables
@@ -240,9 +240,7 @@ class Inbox:
         try_lock = self._table.try_turn_lock
         return None if try_lock is None else partial(try_lock, self._consumer)
 
-    def transaction(
-        self, deadline: Deadline, end_reading: Callable[[], None]
-    ) -> AbstractContextManager[HandlerTransaction]:
+    def transaction(self, deadline: Deadline, end_reading: Callable[[], None]) -> AbstractContextManager[Any]:
         """Open a transaction for a handler's writes. See `InboxTable.transaction`."""
         return self._table.transaction(deadline, end_reading)
 

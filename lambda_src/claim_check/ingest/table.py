@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from claim_check.dynamodb.client import ConditionFailed, DynamoDbItems, get_item, query, transact, write
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import CommitFailed
 from claim_check.inbox import WriteRefused
@@ -57,7 +58,7 @@ class DynamoDbLedger:
         self._table = table
 
     def transaction(self, deadline: Deadline) -> Transaction:
-        return Transaction(deadline, DynamoDbItems(self._client))
+        return Transaction(DynamoDbUnit(deadline, DynamoDbItems(self._client)))
 
     def read(self, *, bucket: str, key: str) -> LedgerRow | None:
         item = get_item(self._client, self._table, _key(tables.ledger_shard(bucket=bucket, key=key), key))

@@ -18,8 +18,10 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
 from claim_check.errors import CommitFailed, OutboxFull, Unavailable
+from claim_check.handler.unit_of_work import UnitOfWork, unit_of
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.outbox.rows import OutboxRow, ended_transaction, refused_type, staged_before
 from claim_check.runtime import Deadline, Retry, Runtime
@@ -100,16 +102,16 @@ class OutboxItems(ABC):
                 limit="the tx of a handler whose inbox is in DynamoDB, or the one from outbox.transaction()",
                 fix="pass one of them; to stage in a PostgreSQL transaction, pass store= to the Outbox construct",
             )
-        if tx.has_ended:
+        if unit_of(tx).has_ended:
             raise ended_transaction()
         return tx
 
-    def is_part_of(self, joined: object, transaction: object) -> bool:  # noqa: ARG002 - only SQL stores have connections
+    def is_part_of(self, joined: object, unit: UnitOfWork) -> bool:  # noqa: ARG002 - only SQL stores have connections
         """Return False, because nothing else can write in a DynamoDB transaction."""
         return False
 
     def stage(self, row: OutboxRow, tx: Transaction) -> None:
-        if not tx._is_standalone:  # noqa: SLF001 - hidden from handlers
+        if not unit_of(tx).is_standalone:
             self._reject_if_pending(row, tx)
         # List the row in its group first: an entry without a row is harmless, but an unlisted row is never sent.
         if row.group_key is not None:
@@ -124,11 +126,12 @@ class OutboxItems(ABC):
     @contextmanager
     def transaction(self, runtime: Runtime) -> Iterator[Transaction]:
         """Open a transaction that commits when the block ends, retrying on conflicts and throttling."""
-        tx = Transaction(Deadline(runtime, math.inf))
+        unit = DynamoDbUnit(Deadline(runtime, math.inf))
+        tx = Transaction(unit)
         try:
             yield tx
         finally:
-            tx.end()
+            unit.end()
         if not tx.writes:
             return
         try:
@@ -139,7 +142,7 @@ class OutboxItems(ABC):
             ) from None
         if refused is not None:
             self._explain(tx.writes[refused])
-            raise tx.refusal(refused)
+            raise unit.error_of_condition(refused)
 
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:
         """Replace a row if it's still ``FAILED``, and say whether it was. A pending FIFO row joins its group."""
@@ -170,7 +173,7 @@ class OutboxItems(ABC):
         tx.append(self._table, group, "pending", [row.place], most=most, remove=[TTL], if_full=if_full)
 
     def _replacing(self, row: OutboxRow, runtime: Runtime) -> Transaction:
-        tx = Transaction(Deadline(runtime, math.inf))
+        tx = Transaction(DynamoDbUnit(Deadline(runtime, math.inf)))
         tx.put(self._table, outbox_item(row), condition=_STILL_FAILED)
         return tx
 

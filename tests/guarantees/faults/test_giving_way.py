@@ -6,6 +6,7 @@ from contextlib import ExitStack, closing
 import psycopg
 import pytest
 
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.sharing.turns import Turn
 from claim_check.sql import Database, lock_waits
 from tests.support.busy_pool import busy_pool
@@ -74,7 +75,7 @@ def test_behind_a_proxy_one_handlers_wait_is_not_mistaken_for_anothers(database,
         add(tx, 1)
         if not found:
             wait_for(lambda: database.execute(b"SELECT FROM pg_locks WHERE NOT granted"), "the other handler waits")
-            found.append(tx.state.may_wait_for_lock())
+            found.append(unit_of(tx).state.may_wait_for_lock())
 
     with running(url, handle) as process:
         process.send_numbers(range(2))

@@ -8,6 +8,7 @@ import psycopg
 import pytest
 
 from claim_check import PermanentError
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.inbox import HeldLease
 from claim_check.sharing import turns
 from claim_check.spec.limits import MIB
@@ -231,7 +232,7 @@ def test_a_message_that_runs_out_of_time_after_waiting_spends_no_attempt(databas
 
     def handle(message, tx, number, call):
         if call == 2 and hanging.resumes.is_set():
-            tx._deadline.close()
+            unit_of(tx).deadline.close()
         hanging(message, tx, number, call)
 
     with running(url, handle, max_attempts=1) as process:
@@ -284,7 +285,7 @@ def test_a_message_that_gets_no_turn_spends_no_attempt(database, url, pool, end,
             return hanging(message, tx, number, call)
         if call == 1:
             assert hanging.hangs.wait(PATIENCE_SECONDS)
-            deadlines.append(tx._deadline)
+            deadlines.append(unit_of(tx).deadline)
             lose_a_deadlock(tx)
         return add(tx, number)
 

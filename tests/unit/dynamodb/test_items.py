@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 
 from claim_check import Condition, Table, Transaction, TransactionLimit
 from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.runtime import Deadline
 from claim_check.testing import InMemoryOutbox, run, run_ingest
 from claim_check.testing.clock import ManualClock
@@ -45,7 +46,7 @@ class Order(pydantic.BaseModel):
 
 
 def transaction():
-    return Transaction(Deadline(ManualClock().runtime(), 60))
+    return Transaction(DynamoDbUnit(Deadline(ManualClock().runtime(), 60)))
 
 
 def written(value):

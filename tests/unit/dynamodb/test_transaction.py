@@ -21,6 +21,7 @@ from hypothesis import strategies as st
 
 from claim_check.dynamodb.items import item_size, value_size
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.dynamodb.writes import Condition, Table, TableWrite, checked_write
 from claim_check.errors import (
     ErrorCode,
@@ -28,6 +29,7 @@ from claim_check.errors import (
     TransactionLimit,
 )
 from claim_check.handler.message import Message
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.runtime import Deadline, Runtime
 from claim_check.testing import run, run_ingest
 from tests.support.harness import (
@@ -38,7 +40,7 @@ from tests.support.harness import (
 
 @pytest.fixture
 def tx(world: Fakes) -> Transaction:
-    return Transaction(Deadline(world.clock.runtime(), 10))
+    return Transaction(DynamoDbUnit(Deadline(world.clock.runtime(), 10)))
 
 
 def test_a_transaction_accepts_99_writes_and_rejects_the_next(tx: Transaction) -> None:
@@ -50,10 +52,10 @@ def test_a_transaction_accepts_99_writes_and_rejects_the_next(tx: Transaction) -
 
 
 def test_a_failed_check_on_an_item_that_was_only_read_names_the_table(world: Fakes) -> None:
-    tx = Transaction(Deadline(world.clock.runtime(), 10), Mock(get=lambda *_: None))
+    tx = Transaction(DynamoDbUnit(Deadline(world.clock.runtime(), 10), Mock(get=lambda *_: None)))
     tx.get(Table("prices", partition_key="pk"), {"pk": "tea"})
     tx.put(DOCUMENTS, {"pk": "1"})
-    error = tx.refusal([write.table for write in tx.end()].index("prices"))
+    error = unit_of(tx).error_of_condition([write.table for write in unit_of(tx).end()].index("prices"))
     assert error.code == ErrorCode.COMMIT_FAILED
     assert "table prices" in str(error)
 
@@ -241,7 +243,7 @@ def test_append_rejects_a_single_value_until_it_is_in_a_list(tx: Transaction, va
 def test_get_returns_the_value_of_an_enum_that_was_put():
     tenant = Enum("Tenant", {"ACME": "acme"}, type=str).ACME
     reader = Mock(**{"get.return_value": None})
-    tx = Transaction(Deadline(Runtime(), 60), reader)
+    tx = Transaction(DynamoDbUnit(Deadline(Runtime(), 60), reader))
     tx.get(DOCUMENTS, {"pk": "a"})
     tx.put(DOCUMENTS, {"pk": "a", "owners": {tenant: [tenant]}})
     assert repr(tx.get(DOCUMENTS, {"pk": "a"})["owners"]) == "{'acme': ['acme']}"
@@ -253,7 +255,7 @@ def test_the_stricter_length_limit_applies_when_two_appends_target_the_same_list
         tx.append(DOCUMENTS, {"pk": "a"}, "names", ["x"], most=most, if_full=PermanentError(f"more than {most}"))
 
     (write,) = tx.writes
-    assert (write.values[":most"], str(tx.refusal(0))) == (2, "more than 2")
+    assert (write.values[":most"], str(unit_of(tx).error_of_condition(0))) == (2, "more than 2")
 
 
 @pytest.mark.parametrize("base", [pydantic.BaseModel, pydantic.v1.BaseModel])
@@ -363,7 +365,7 @@ LISTS = Table("lists", partition_key="pk")
 
 
 def test_concurrent_appends_from_several_threads_lose_no_element():
-    tx = Transaction(Deadline(Runtime(), 600))
+    tx = Transaction(DynamoDbUnit(Deadline(Runtime(), 600)))
     interval = sys.getswitchinterval()
     sys.setswitchinterval(1e-6)
     try:
@@ -371,7 +373,7 @@ def test_concurrent_appends_from_several_threads_lose_no_element():
             list(pool.map(lambda number: tx.append(LISTS, {"pk": "a"}, "all", [number], most=1), range(1000)))
     finally:
         sys.setswitchinterval(interval)
-    (write,) = tx.end()
+    (write,) = unit_of(tx).end()
     assert sorted(write.values[":more"]) == list(range(1000))
 
 
@@ -384,6 +386,6 @@ def test_an_item_that_several_threads_read_at_once_counts_toward_the_size_limit_
             all_reading.wait()
             return item
 
-    tx = Transaction(Deadline(Runtime(), 600), Reader())
+    tx = Transaction(DynamoDbUnit(Deadline(Runtime(), 600), Reader()))
     with ThreadPoolExecutor(16) as pool:
         assert list(pool.map(lambda _: tx.get(LISTS, {"pk": "a"}), range(16))) == [item] * 16

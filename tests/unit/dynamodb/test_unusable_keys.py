@@ -12,9 +12,10 @@ from claim_check.aws.sqs import SqsQueue
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.dynamodb.client import DynamoDbItems, write
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import AccessDenied, ArchiveRefused, CommitFailed, PublishError, ReceiveRefused
-from claim_check.handler.commit_checks import check_commit
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.messages.delivery import OutgoingMessage
 from claim_check.payloads.source import opened
 from claim_check.payloads.writer import PayloadWriter
@@ -100,11 +101,11 @@ def dynamodb_failing(operation, code):
 
 def test_a_handler_that_skips_an_unreadable_item_cannot_commit(code):
     with dynamodb_failing("get_item", code) as dynamodb:
-        tx = Transaction(Deadline(Runtime(), float("inf")), DynamoDbItems(dynamodb.client))
+        tx = Transaction(DynamoDbUnit(Deadline(Runtime(), float("inf")), DynamoDbItems(dynamodb.client)))
         with suppress(CommitFailed):
             tx.get(Table("prices", partition_key="pk"), {"pk": "tea"})
     with pytest.raises(CommitFailed) as raised:
-        check_commit(tx)
+        unit_of(tx).check_commit()
     assert_key_fix(raised.value, code)
 
 

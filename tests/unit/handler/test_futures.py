@@ -10,6 +10,7 @@ import pytest
 
 from claim_check import InvalidPayload, Router, Table
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.errors import DeadlineExceeded
 from claim_check.handler.calling import synchronous
 from claim_check.runtime import Deadline, Runtime
@@ -133,13 +134,13 @@ def test_waiting_for_an_asyncio_task_stops_at_the_deadline():
         return [asyncio.create_task(asyncio.Event().wait())]
 
     with pytest.raises(DeadlineExceeded):
-        synchronous(handle)(Transaction(Deadline(Runtime(), 0.01)))
+        synchronous(handle)(Transaction(DynamoDbUnit(Deadline(Runtime(), 0.01))))
 
 
 def test_a_pending_future_is_canceled_at_the_deadline():
     queued = Future()
     with pytest.raises(DeadlineExceeded):
-        synchronous(lambda *_: queued)(None, Transaction(Deadline(Runtime(), 0.01)))
+        synchronous(lambda *_: queued)(None, Transaction(DynamoDbUnit(Deadline(Runtime(), 0.01))))
     assert queued.cancelled()
 
 

@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from claim_check import DeadlineExceeded, InvalidSetting, Router, Table, Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.handler import event_loops
 from claim_check.handler.calling import deciding_error, synchronous
 from claim_check.runtime import Deadline, Runtime
@@ -229,7 +230,7 @@ def test_the_wait_for_tasks_ends_at_the_deadline(monkeypatch):
         PENDING["own code"]()
 
     with pytest.raises(DeadlineExceeded):
-        synchronous(handle)(Transaction(Deadline(Runtime(), 0.01)))
+        synchronous(handle)(Transaction(DynamoDbUnit(Deadline(Runtime(), 0.01))))
 
 
 @pytest.mark.usefixtures("task_factory")

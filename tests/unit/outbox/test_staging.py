@@ -16,6 +16,7 @@ from sqlalchemy.orm import Session
 
 from claim_check import Producer
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.dynamodb.writes import Condition, Table
 from claim_check.errors import (
     AlreadyStaged,
@@ -28,6 +29,7 @@ from claim_check.errors import (
     TransactionLimit,
     Unavailable,
 )
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.outbox.staging import Outbox
@@ -143,10 +145,10 @@ def test_a_race_to_stage_one_id_raises_already_staged_or_conflict(
 def test_a_handler_gets_a_retryable_error_when_another_writer_stages_the_same_event_id_first(
     world: OutboxWorld,
 ) -> None:
-    tx = Transaction(Deadline(world.clock.runtime(), 60))
+    tx = Transaction(DynamoDbUnit(Deadline(world.clock.runtime(), 60)))
     world.outbox().stage(event_of("o-1"), tx)
-    assert isinstance(tx.refusal(0), CommitFailed)  # and the next attempt meets the row
-    assert not tx.refusal(0).permanent
+    assert isinstance(unit_of(tx).error_of_condition(0), CommitFailed)  # and the next attempt meets the row
+    assert not unit_of(tx).error_of_condition(0).permanent
 
 
 def test_an_event_without_an_id_gets_a_new_row_each_time(world: OutboxWorld) -> None:
@@ -205,7 +207,7 @@ def test_staging_into_a_full_fifo_group_raises_outbox_full(fifo: OutboxWorld, mo
 
 
 def test_an_event_that_exceeds_the_transaction_limit_does_not_block_its_fifo_group(fifo: OutboxWorld) -> None:
-    tx = Transaction(Deadline(fifo.clock.runtime(), 60))
+    tx = Transaction(DynamoDbUnit(Deadline(fifo.clock.runtime(), 60)))
     for number in range(98):
         tx.put(ORDERS, {"pk": f"o-{number}"})
     with pytest.raises(TransactionLimit):
@@ -218,7 +220,7 @@ def test_an_event_that_exceeds_the_transaction_limit_does_not_block_its_fifo_gro
 
 def test_stage_requires_a_destination_name_if_there_are_several(world: OutboxWorld) -> None:
     outbox = world.outbox(destinations=(DESTINATION, "audit"))
-    tx = Transaction(Deadline(world.clock.runtime(), 60))
+    tx = Transaction(DynamoDbUnit(Deadline(world.clock.runtime(), 60)))
     with pytest.raises(InvalidEvent, match="audit, invoices"):
         outbox.stage(event_of("o-1"), tx)
     with pytest.raises(InvalidEvent, match="destination: 'invoice'"):
@@ -338,7 +340,7 @@ def test_with_a_transaction_for_each_event_a_repeat_drops_no_other_event():
 
 
 def test_appends_to_the_same_list_are_merged_into_one_write() -> None:
-    tx, table = Transaction(Deadline(ManualClock().runtime(), 60)), Table("t", partition_key="pk")
+    tx, table = Transaction(DynamoDbUnit(Deadline(ManualClock().runtime(), 60))), Table("t", partition_key="pk")
     tx.append(table, {"pk": "a"}, "names", ["x"], most=5)
     tx.append(table, {"pk": "b"}, "names", ["y"], most=5)
     tx.append(table, {"pk": "a"}, "names", ["z"], most=5)
@@ -348,7 +350,7 @@ def test_appends_to_the_same_list_are_merged_into_one_write() -> None:
 
 
 def test_appending_to_a_list_attribute_counts_toward_the_transaction_size_limit() -> None:
-    tx, table = Transaction(Deadline(ManualClock().runtime(), 60)), Table("t", partition_key="pk")
+    tx, table = Transaction(DynamoDbUnit(Deadline(ManualClock().runtime(), 60))), Table("t", partition_key="pk")
     for _ in range(39):
         tx.append(table, {"pk": "a"}, "names", ["x" * 100_000], most=5)
     with pytest.raises(TransactionLimit, match="bytes in one transaction"):

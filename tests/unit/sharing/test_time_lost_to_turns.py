@@ -6,6 +6,7 @@ from threading import Event
 import pytest
 
 from claim_check.consume import batch
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.sharing import turns
 from tests.support.harness import Fakes
 from tests.support.worker_world import PATIENCE_SECONDS, wait_for
@@ -31,7 +32,7 @@ def row_of_late_message(monkeypatch, handle_late, *, last_wait, seconds=100):
 
 @pytest.mark.parametrize("last_wait, attempts", [(5, 0), (-5, 1)], ids=["in this batch", "in an earlier batch"])
 def test_only_turns_in_its_own_batch_excuse_a_message(monkeypatch, last_wait, attempts):
-    row = row_of_late_message(monkeypatch, lambda tx: tx._deadline.close(), last_wait=last_wait)
+    row = row_of_late_message(monkeypatch, lambda tx: unit_of(tx).deadline.close(), last_wait=last_wait)
     assert (row().last_code, row().attempts) == ("DeadlineExceeded", attempts)
 
 

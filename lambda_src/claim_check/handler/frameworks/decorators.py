@@ -13,10 +13,10 @@ import sys
 from collections import OrderedDict
 from collections.abc import Container, Iterator
 from types import FrameType
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from claim_check.errors import InvalidSetting
-from claim_check.handler.commit_checks import refuse
+from claim_check.handler.unit_of_work import UnitOfWork, refuse
 
 _IDEMPOTENCY: Final = "aws_lambda_powertools.utilities.idempotency.idempotency"
 _RETRY_LIBRARIES: Final = frozenset({"backoff", "stamina", "tenacity"})
@@ -40,33 +40,37 @@ _RETRIED: Final = (
 )
 
 
+class _Tries(OrderedDict[object, tuple[FrameType, Any]]):
+    """For each retry loop that has written to a transaction, what `_first_write` returns next."""
+
+
 def may_be_decorated() -> bool:
     """Return whether the application has imported any of the decorators. If not, `check_write` does nothing."""
     return any(library in sys.modules for library in _LIBRARIES)
 
 
-def check_write(transaction: object, kept_writes: int | None = None, *, commits_itself: bool = False) -> None:
+def check_write(unit: UnitOfWork, kept_writes: int | None = None, *, commits_itself: bool = False) -> None:
     """Refuse a write that's about to be made, if a decorator makes it unsafe.
 
     ``kept_writes`` counts the transaction's writes so far, without those that were undone. If it's None, retries are
     not checked. A write that ``commits_itself``, as a load does, is safe inside an idempotent function.
     """
-    for retrying, attempt in _tries_on_stack(transaction, commits_itself=commits_itself):
+    for retrying, attempt in _tries_on_stack(unit, commits_itself=commits_itself):
         if kept_writes is not None:
-            earlier, kept_before = _first_write(transaction, (retrying, attempt.f_code), attempt, kept_writes)
+            earlier, kept_before = _first_write(unit, (retrying, attempt.f_code), attempt, kept_writes)
             if earlier is not attempt and kept_writes > kept_before:
-                refuse(InvalidSetting(_RETRIED.format(attempt.f_code.co_qualname)), transaction)
+                refuse(InvalidSetting(_RETRIED.format(attempt.f_code.co_qualname)), unit)
 
 
-def check_added(transaction: object, instance: object, session: Container[object]) -> None:
+def check_added(unit: UnitOfWork, instance: object, session: Container[object]) -> None:
     """Like `check_write`, for an ORM's new object. A session must not still hold an earlier try's of the same class."""
-    for retrying, attempt in _tries_on_stack(transaction):
-        earlier, added = _first_write(transaction, (retrying, attempt.f_code, type(instance)), attempt, instance)
+    for retrying, attempt in _tries_on_stack(unit):
+        earlier, added = _first_write(unit, (retrying, attempt.f_code, type(instance)), attempt, instance)
         if earlier is not attempt and added is not instance and added in session:
-            refuse(InvalidSetting(_RETRIED.format(attempt.f_code.co_qualname)), transaction)
+            refuse(InvalidSetting(_RETRIED.format(attempt.f_code.co_qualname)), unit)
 
 
-def _tries_on_stack(transaction: object, *, commits_itself: bool = False) -> Iterator[tuple[FrameType, FrameType]]:
+def _tries_on_stack(unit: UnitOfWork, *, commits_itself: bool = False) -> Iterator[tuple[FrameType, FrameType]]:
     """Yield the frame of each retry loop, and that of its try. Refuse to be inside an idempotent function."""
     callee = sys._getframe(1) if may_be_decorated() else None  # noqa: SLF001 - sys._getframe is documented
     while callee is not None and (caller := callee.f_back) is not None:
@@ -74,16 +78,16 @@ def _tries_on_stack(transaction: object, *, commits_itself: bool = False) -> Ite
         if module.startswith(_COMMITTERS):
             return
         if module == _IDEMPOTENCY and not commits_itself:
-            refuse(InvalidSetting(_SKIPPABLE), transaction)
+            refuse(InvalidSetting(_SKIPPABLE), unit)
         if module.partition(".")[0] in _RETRY_LIBRARIES:
             yield caller, callee
         callee = caller
 
 
-def _first_write(transaction: object, loop: object, attempt: FrameType, mark: _Mark) -> tuple[FrameType, _Mark]:
+def _first_write(unit: UnitOfWork, loop: object, attempt: FrameType, mark: _Mark) -> tuple[FrameType, _Mark]:
     """Return the latest try of a retry loop that wrote, and its first write's mark. Each try has a frame of its own."""
-    tries: OrderedDict[object, tuple[FrameType, _Mark]] = vars(transaction).setdefault("_tries", OrderedDict())
-    latest = tries.pop(loop, (attempt, mark))
+    tries = unit.attachment(_Tries)
+    latest: tuple[FrameType, _Mark] = tries.pop(loop, (attempt, mark))
     tries[loop] = latest if latest[0] is attempt else (attempt, mark)
     if len(tries) > _REMEMBERED_CALLS:  # frames keep their variables in memory
         tries.popitem(last=False)

@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar, cast
 from weakref import WeakSet
 
 from claim_check.errors import CommitFailed, InvalidSetting
-from claim_check.handler.commit_checks import refuse
+from claim_check.handler.unit_of_work import refuse
 from claim_check.runtime import PerProcess
 
 _WRITE: Final = (

@@ -12,22 +12,10 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from operator import length_hint
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple
 
 from claim_check.errors import CommitFailed
-
-
-class _Counting(Protocol):
-    """A transaction that counts what a call does."""
-
-    @property
-    def _has_done_work(self) -> bool: ...
-
-    def _count_writes(self) -> int: ...
-
-    def _count_writes_by_table(self) -> Counter[str]: ...
-
-    def _count_reads(self) -> int: ...
+from claim_check.handler.unit_of_work import UnitOfWork, unit_of
 
 
 class Stop(NamedTuple):
@@ -46,26 +34,25 @@ class Stop(NamedTuple):
     item_index: int
 
 
-class _Items(list[Any]):
-    """The list that ``apply`` receives. It notices a loop that ends early.
+class _Loops:
+    """Notices a loop over a batch that ends early.
 
     A search, such as ``any()``, ends early too. It writes nothing, and either follows the writes or precedes a loop.
     """
 
-    def __init__(self, items: Iterable[Any] = (), count_writes: Callable[[], int] = int) -> None:
-        super().__init__(items)
+    def __init__(self, count_writes: Callable[[], int]) -> None:
         self._count_writes = count_writes
-        self._loops = 0
+        self._count = 0
         self._rest: Iterator[Any] | None = None
         """The remaining items of the last loop, or None if it has reached its end."""
         self._began_after_writes = False
         self._has_left_writing_loop = False
 
-    def __iter__(self) -> Iterator[Any]:
-        self._loops += 1
+    def watch(self, items: list[Any]) -> Iterator[Any]:
+        self._count += 1
         writes = self._count_writes()
         self._began_after_writes = writes > 0
-        self._rest = rest = super().__iter__()
+        self._rest = rest = list.__iter__(items)
         try:
             yield from rest
         except GeneratorExit:
@@ -73,24 +60,38 @@ class _Items(list[Any]):
             raise
         self._rest = None
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        """Be copied and pickled as a plain list."""
-        return list, (self[:],)
-
-    def _unread(self) -> int | None:
+    def unread(self) -> int | None:
         return None if self._rest is None else length_hint(self._rest)
 
-    def _is_cut_short(self) -> bool:
+    def is_cut_short(self) -> bool:
         if self._rest is None or self._began_after_writes:
             return self._has_left_writing_loop
         return self._has_left_writing_loop or length_hint(self._rest) > 0 or not self._count_writes()
 
-    def _stop_at_last(self, batch: list[Any]) -> Stop | None:
-        """Return where the latest loop stopped, if that was at its last item and nothing was written."""
-        if self._unread() != 0 or self._count_writes() or not self:
+    def stop_at_last(self, items: list[Any], batch: list[Any]) -> Stop | None:
+        """Return where the latest loop stopped, if that was at its last item and nothing was written.
+
+        ``items`` is the copy of ``batch`` that ``apply`` received, and may have sorted.
+        """
+        if self.unread() != 0 or self._count_writes() or not items:
             return None
-        indexes = (index for index in reversed(range(len(batch))) if batch[index] is self[-1])  # it may be sorted
-        return next((Stop(self._loops, index) for index in indexes), None)
+        indexes = (index for index in reversed(range(len(batch))) if batch[index] is items[-1])
+        return next((Stop(self._count, index) for index in indexes), None)
+
+
+class _Items(list[Any]):
+    """The list that ``apply`` receives."""
+
+    def __init__(self, items: Iterable[Any] = (), loops: _Loops | None = None) -> None:
+        super().__init__(items)
+        self._loops = loops or _Loops(int)  # libraries call `type(batch)(items)`
+
+    def __iter__(self) -> Iterator[Any]:
+        return self._loops.watch(self)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Be copied and pickled as a plain list."""
+        return list, (self[:],)
 
 
 class Call:
@@ -116,12 +117,14 @@ class Call:
         self.is_cut_short = False
         self.unfinished = math.inf
 
-    def __call__(self, batch: list[Any], transaction: _Counting) -> None:
-        items = _Items(batch, transaction._count_writes)  # noqa: SLF001 - private to hide it from handlers
+    def __call__(self, batch: list[Any], tx: Any) -> None:
+        unit: UnitOfWork = unit_of(tx)
+        loops = _Loops(unit.count_writes)
+        items = _Items(batch, loops)
         try:
-            self.apply(items, transaction)
-            self.is_cut_short = items._is_cut_short()  # noqa: SLF001 - private to hide it from handlers
-            stop = items._stop_at_last(batch)  # noqa: SLF001 - private to hide it from handlers
+            self.apply(items, tx)
+            self.is_cut_short = loops.is_cut_short()
+            stop = loops.stop_at_last(items, batch)
             if self.earlier_stop is None:
                 self.stop = stop
             elif stop is not None and stop.loop == self.earlier_stop.loop:
@@ -129,12 +132,12 @@ class Call:
             if not self.is_cut_short:
                 self.unfinished = 0
         finally:
-            self.writes = transaction._count_writes()  # noqa: SLF001 - private to hide it from handlers
-            self.writes_by_table = transaction._count_writes_by_table()  # noqa: SLF001 - private to hide it from handlers
-            self.reads = transaction._count_reads()  # noqa: SLF001 - private to hide it from handlers
-            if transaction._has_done_work:  # noqa: SLF001 - private to hide it from handlers
+            self.writes = unit.count_writes()
+            self.writes_by_table = unit.count_writes_by_table()
+            self.reads = unit.count_reads()
+            if unit.has_met_duplicate:
                 self.reads += len(batch)  # `AlreadyStaged` tells it what other messages have done
-            if self.unfinished and (unread := items._unread()) is not None:  # noqa: SLF001 - private to hide it from handlers
+            if self.unfinished and (unread := loops.unread()) is not None:
                 self.unfinished = unread + 1
 
 

@@ -19,36 +19,38 @@ import math
 import threading
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from claim_check.errors import CommitFailed, DeadlineExceeded, InvalidPayload, InvalidSetting, NoTurn
+from claim_check.errors import (
+    AlreadyStaged,
+    CommitFailed,
+    DeadlineExceeded,
+    InvalidPayload,
+    InvalidSetting,
+    NoTurn,
+    PermanentError,
+)
 from claim_check.handler.call_loop import CallLoop
 from claim_check.handler.calling import synchronous
-from claim_check.handler.commit import (
-    SAME_ITEM,
-    EmptyKey,
-    LostRace,
-    TransactionConflict,
-    error_of_refusal,
-    errors_of_consistent_reads,
-    is_interruption,
-)
-from claim_check.handler.commit_checks import check_commit
+from claim_check.handler.commit import SAME_ITEM, EmptyKey, LostRace, TransactionConflict, is_interruption
 from claim_check.handler.frameworks.orms import watching_batch
 from claim_check.handler.loads.items import Batch, BatchSize, ItemSource, are_lines_of_payload, carries_data
 from claim_check.handler.loads.kept_state import Call, KeptState, Stop
 from claim_check.handler.progress import SKIP_FIX, START_OVER
+from claim_check.handler.unit_of_work import HandlerCall, UnitOfWork, unit_of
 from claim_check.inbox.rows import Position
 from claim_check.spec.stored_formats import current_digest
-
-if TYPE_CHECKING:
-    from claim_check.handler.transaction import BaseTransaction, HandlerCall
 
 _DIGEST_LENGTH: Final = 32
 _SHORT_LENGTH: Final = 16
 _NEXT_LOAD: Final = b"\n"
 """Separates a handler's loads in the digest. An encoded item never contains a newline."""
 
+_NO_INBOX_ROW: Final = (
+    "a load needs an event's inbox row, which this transaction does not have. Fix: call it from a pipeline or "
+    "worker handler; to load files from a bucket, use pipeline.load_from() instead of S3Ingest"
+)
+_NESTED: Final = "tx.load() was called inside another load's apply function. Fix: call it in the handler itself"
 _BEFORE_LOAD: Final = (
     "the handler has {} before tx.load(), which commits each batch separately. Fix: to replace a table's rows, "
     "see docs/guides/large-loads.md#replace-a-snapshot. For another write that must run once and first, see that "
@@ -139,11 +141,11 @@ class _Digest(NamedTuple):
 class Loads:
     """Runs a handler's ``tx.load`` calls, one after another. Each invocation of the handler has its own instance."""
 
-    def __init__(self, call: HandlerCall, transaction: BaseTransaction) -> None:
+    def __init__(self, call: HandlerCall) -> None:
         self._progress = progress = call.progress
         self._turn = call.turn
         self._runtime = progress.calls.runtime
-        self._handlers_transaction = transaction
+        self._handler_call = call
         self._digest = hashlib.sha256()
         self._resolutions = hashlib.sha256()
         self._file = ""
@@ -159,14 +161,25 @@ class Loads:
         self._stop: Stop | None = None
         """Where a call stopped that made the current batch end earlier."""
         self._running = threading.Lock()
-        progress.finish_loads = self._finish
+
+    @staticmethod
+    def of(unit: UnitOfWork) -> Loads:
+        """Return the loads of the handler that owns a transaction, or raise if the transaction can't start one."""
+        if unit.call is None:
+            raise InvalidSetting(_NO_INBOX_ROW)
+        if unit.batch_items:
+            raise InvalidSetting(_NESTED)
+        progress = unit.call.progress
+        if not isinstance(progress.loads, Loads):
+            progress.loads = Loads(unit.call)
+        return progress.loads
 
     @property
     def items(self) -> int:
         """The number of items that this call's loads have committed or skipped."""
         return self._items
 
-    def _finish(self, error: Exception | None) -> Position:
+    def finish(self, error: Exception | None) -> Position:
         """Check the state that the handler left its loads in, and return their position, including skipped items."""
         if self._running.locked():
             self._progress.failure = error or InvalidSetting(_STILL_RUNNING)
@@ -355,7 +368,7 @@ class Loads:
         call = Call(apply)
         try:
             with self._progress.transaction() as trial:
-                self._handlers_transaction._apply_batch(trial, call, batch.items)  # noqa: SLF001 - private to hide it from handlers
+                self._apply(call, batch, trial)
         except Exception as error:
             if self._progress.failure is not None or not (
                 _may_be_split(error) or isinstance(error, TransactionConflict)
@@ -373,23 +386,41 @@ class Loads:
     def _commit(self, batch: Batch, call: Call, size: BatchSize) -> None:
         progress = self._progress
         began = self._runtime.monotonic()
-        with progress.transaction() as transaction:
-            with errors_of_consistent_reads(transaction), watching_batch():
-                self._handlers_transaction._apply_batch(transaction, call, batch.items)  # noqa: SLF001 - private to hide it from handlers
-            if len(batch) > 1 and (call.is_cut_short or transaction._may_lack_items()):  # noqa: SLF001 - private to hide it from handlers
+        with progress.transaction() as tx:
+            unit: UnitOfWork = unit_of(tx)
+            with unit.excusing_torn_reads(), watching_batch():
+                self._apply(call, batch, tx)
+            if len(batch) > 1 and (call.is_cut_short or unit.may_lack_items()):
                 raise _MayLackItems
             seconds = batch.seconds + self._runtime.monotonic() - began
-            writes = transaction.end()
-            check_commit(self._handlers_transaction)
+            writes = unit.end()
+            self._handler_call.unit.check_commit()
             refused = progress.commit(writes, self._position_after(batch))
             if refused is not None:
-                raise error_of_refusal(transaction, refused)
+                raise unit.error_of_refusal(refused)
         self._count(batch)
         self._idle_items += -math.inf if call.writes else len(batch)
-        size.grow(len(batch), seconds=seconds, capacity=transaction._capacity(len(batch)))  # noqa: SLF001 - private to hide it from handlers
+        size.grow(len(batch), seconds=seconds, capacity=unit.capacity())
+
+    def _apply(self, call: Call, batch: Batch, tx: Any) -> None:
+        """Apply a batch in its own transaction, and raise if that isn't safe to commit."""
+        unit: UnitOfWork = unit_of(tx)
+        with self._handler_call.writing_batch(unit, items=len(batch)):
+            try:
+                call(batch.items, tx)
+            except PermanentError:  # `apply` may have mistaken an outage for a bad row
+                unit.outages.check()
+                raise
+        if unit.has_met_duplicate and len(batch) > 1:  # `apply` caught the error, and may have skipped items
+            raise AlreadyStaged
+        unit.outages.check()
+        unit.check_flushed()
+        self._handler_call.unit.check_flushed()
+        if self._progress.failure is not None:  # it was raised in another thread, or `apply` caught it
+            raise self._progress.failure
 
     def _check_only_read(self, text: str) -> None:
-        if done := self._handlers_transaction._end_reads():  # noqa: SLF001 - private to hide it from handlers
+        if done := self._handler_call.unit.end_reads():
             raise InvalidSetting(text.format(done))
 
     def _position_after(self, batch: Batch) -> Position:

@@ -24,7 +24,9 @@ from claim_check import (
     Transaction,
     Unavailable,
 )
+from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.handler.commit import ItemChanged, LostRace
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.inbox import Position
 from claim_check.runtime import Deadline, Runtime
 from claim_check.states.event_state import state_of
@@ -439,7 +441,7 @@ def test_a_shutdown_pauses_the_load_after_the_current_batch():
 
     def apply(numbers, tx):
         save(numbers, tx)
-        tx._deadline.stopping = 4 in numbers
+        unit_of(tx).deadline.stopping = 4 in numbers
 
     world.deliver(world.consumer(loader(10, apply, size=3)))
     assert (world.row(sent).last_code, world.row(sent).position.items) == ("Paused", 6)
@@ -724,7 +726,7 @@ def returns_early(tx):
 
     def apply(numbers, batch_tx):
         has_begun.set()
-        while tx._progress.failure is None:
+        while unit_of(tx).call.progress.failure is None:
             threading.Event().wait(0.001)
         save(numbers, batch_tx)
 
@@ -773,7 +775,7 @@ def test_writing_to_a_batchs_transaction_after_the_batch_ends_raises():
 
 def test_load_outside_a_consumer_raises_and_suggests_load_from():
     with pytest.raises(InvalidSetting, match=r"pipeline\.load_from"):
-        Transaction(Deadline(Runtime(), math.inf)).load([1], save)
+        Transaction(DynamoDbUnit(Deadline(Runtime(), math.inf))).load([1], save)
 
 
 # --- With other features ----------------------------------------------------------------------------------------------

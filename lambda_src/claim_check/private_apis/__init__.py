@@ -1,0 +1,1 @@
+"""The code that reads stack frames, or patches or inspects another library."""
