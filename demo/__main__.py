@@ -20,7 +20,7 @@ from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.local.postgres import CONTEXT, local_database
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.shell.signals import exit_on_sigterm
-from demo.deployment import DOCUMENTS_TABLE, SALES_TABLE, WALLET_TABLE, find_deployment
+from demo.deployment import SALES_TABLE, WALLET_TABLE, find_deployment, find_documents
 from demo.documents import Documents
 from demo.drill import DrillRun
 from demo.drill_mix import Mix
@@ -85,7 +85,7 @@ def _scenarios(
     outputs = stacks.values()
 
     def documents() -> Scenario:
-        found = find_deployment(aws, outputs, table=DOCUMENTS_TABLE)
+        found = find_documents(aws, outputs)
         log_steps(found)
         return Documents(found, sabotage=sabotage)
 
@@ -129,7 +129,7 @@ def drill(
     console = _console(as_json=as_json)
     limit = Limit(rate=rate, bytes_per_second=max_mib_per_second * MIB)
     with _deployed(console) as (aws, stacks):
-        drilled = DrillRun(find_deployment(aws, stacks.values(), table=DOCUMENTS_TABLE), Mix(claims=claims), limit)
+        drilled = DrillRun(find_documents(aws, stacks.values()), Mix(claims=claims), limit)
         with progress(console, "Redrive drill") as show:
             drilled.execute(show)
     if as_json:

@@ -15,7 +15,7 @@ from claim_check_ops.local import EmbeddedAws
 DOCUMENTS_TABLE: Final = "DocumentsTableName"
 WALLET_TABLE: Final = "WalletTableName"
 SALES_TABLE: Final = "SalesTableName"
-"""The stack outputs that name each handler's table. They also identify the pipeline's stack."""
+"""The stack outputs that name each handler's table."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,6 +79,11 @@ def find_deployment(aws: EmbeddedAws, outputs: Iterable[Mapping[str, str]], *, t
         consumer=ConsumerSettings.from_environment(variables_of(aws, consumer_function)),
         table=found[table],
     )
+
+
+def find_documents(aws: EmbeddedAws, outputs: Iterable[Mapping[str, str]]) -> Deployment:
+    """Find the Documents stack's pipeline. The plain stack has the same outputs, except for those of the extras."""
+    return find_deployment(aws, [outputs_with(outputs, "OldClientsBucketName")], table=DOCUMENTS_TABLE)
 
 
 def session_of(aws: EmbeddedAws, function: str) -> boto3.Session:

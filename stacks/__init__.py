@@ -1,6 +1,6 @@
-"""The app's stacks. **Start with ``plain_stack``, which is the one to copy.**
+"""The app's stacks.
 
-::
+**Start with ``plain_stack``, which is the one to copy**::
 
     plain_stack   A producer function, a pipeline, and the table that its handler writes to
     examples      Six more stacks, each of which adds one subject

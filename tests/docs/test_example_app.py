@@ -11,14 +11,21 @@ from stacks import plain_stack
 from stacks.examples.documents_stack import DocumentsStack
 from stacks.settings import Settings
 from tests.releases.resources import stateful_resources
-from tests.support.templates import new_app
+from tests.support.pages import DOCS
+from tests.support.templates import call_app, new_app
 
 
-def test_the_app_has_six_stacks(development: Path) -> None:
+def test_the_app_has_the_plain_stack_and_six_examples(development: Path) -> None:
     artifacts = json.loads((development / "manifest.json").read_text())["artifacts"]
     names = {stack: artifacts[stack]["properties"]["stackName"] for stack in generate_costs.stacks_of(development)}
-    stacks = ("Documents", "Evidence", "Ingest", "Orders", "Sales", "Wallet")
+    stacks = ("Documents", "Evidence", "Ingest", "Orders", "Plain", "Sales", "Wallet")
     assert names == {stack: f"claim-check-{stack.lower()}-development" for stack in stacks}
+
+
+def test_the_page_counts_the_examples_that_the_app_has_by_default(tmp_path: Path) -> None:
+    call_app(tmp_path)
+    assert len(generate_costs.stacks_of(tmp_path).keys() - {"Plain"}) == 5
+    assert "five example stacks" in (DOCS / "deploy" / "example-stacks.md").read_text(encoding="utf-8")
 
 
 def test_only_the_listed_consumers_run_batches(development: Path) -> None:

@@ -34,7 +34,7 @@ def test_every_stack_uses_the_environments_account_and_retention(tmp_path):
         assert artifacts[file.name.partition(".")[0]]["environment"] == "aws://111122223333/eu-west-1"
         queues = resources(Template.from_string(file.read_text()), "AWS::SQS::Queue").values()
         assert {7 * DAY, 10 * DAY} <= {queue["MessageRetentionPeriod"] for queue in queues}, file.name
-    assert '"ExpirationInDays": 37' in (tmp_path / "Documents.template.json").read_text()
+    assert '"ExpirationInDays": 37' in (tmp_path / "Plain.template.json").read_text()
 
 
 @pytest.mark.parametrize(

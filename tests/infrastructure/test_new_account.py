@@ -52,7 +52,7 @@ def of_type(resources: generate_costs.Resources, kind: str) -> list[dict]:
 
 
 def test_every_stack_can_be_deployed_to_a_new_account(stacks) -> None:
-    assert "Documents" in stacks
+    assert "Plain" in stacks
     for name, resources in stacks.items():
         memory = [one["Properties"].get("MemorySize", 128) for one in of_type(resources, "AWS::Lambda::Function")]
         assert max(memory) <= (EVIDENCE_MEMORY_MB if name == "Evidence" else MEMORY_MB), name

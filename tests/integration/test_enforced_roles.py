@@ -24,7 +24,7 @@ from claim_check.errors import AccessDenied, ReadRefused
 from claim_check.spec.object_keys import tenant_prefix
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
-from demo.deployment import DOCUMENTS_TABLE, WALLET_TABLE, find_deployment
+from demo.deployment import WALLET_TABLE, find_deployment, find_documents
 from demo.documents import Documents
 from demo.evidence import Evidence
 from demo.ingest import Ingest, find_ingests
@@ -115,7 +115,7 @@ def scenarios(aws: EmbeddedAws, stacks: dict[str, DeployedStack]) -> dict[str, S
     """What ``make run-enforced`` does, once. Afterwards only the tests invoke functions."""
     outputs = [stack.outputs for stack in stacks.values()]
     found: list[Scenario] = [
-        Documents(find_deployment(aws, outputs, table=DOCUMENTS_TABLE)),
+        Documents(find_documents(aws, outputs)),
         Wallet(find_deployment(aws, outputs, table=WALLET_TABLE)),
         Ingest(find_ingests(aws, outputs)),
         Evidence(aws, outputs),

@@ -123,12 +123,14 @@ def test_verify_passes_for_correctly_deployed_s3_ingest_constructs(
     assert [row.values[2] for row in scenario.rows] == ["applied", "applied"]
 
 
-def test_commands_on_the_deploy_page_work(documents: Deployment, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_on_the_deploy_page_work(documents: Deployment, outputs_of, monkeypatch: pytest.MonkeyPatch) -> None:
+    """They must also work beside the Documents stack, whose consumer has the same name."""
+    outputs_of("plain")
     monkeypatch.chdir(PROJECT)
     page = Path("docs/deploy/deploy.md").read_text(encoding="utf-8")
-    (command,) = re.findall(r"^claim-check (send .*)$", page, re.MULTILINE)
-    sent = run_command(documents.aws, *command.split())
+    verify, send = re.findall(r"^claim-check (.*plain.*)$", page, re.MULTILINE)
+    verified = run_command(documents.aws, *verify.split())
+    assert verified.returncode == 0, verified.stdout + verified.stderr
+    sent = run_command(documents.aws, *send.split())
     assert (sent.returncode, "completed" in sent.stdout) == (0, True), sent.stdout + sent.stderr
-    assert "'cdk ls' prints in parentheses" in " ".join(
-        run_command(documents.aws, "verify", "Documents").stderr.split()
-    )
+    assert "'cdk ls' prints in parentheses" in " ".join(run_command(documents.aws, "verify", "Plain").stderr.split())
