@@ -1,7 +1,8 @@
-"""What a function on the emulator gets from its standard streams, and from ``breakpoint()``."""
+"""What a function on the emulator gets from its standard streams, from ``breakpoint()``, and from a queue."""
 
 import io
 import json
+import re
 import uuid
 import zipfile
 
@@ -58,3 +59,20 @@ def test_breakpoint_raises_an_error_that_points_to_pytest(embedded_aws):
 def test_the_functions_pythonbreakpoint_applies(embedded_aws, hook, result):
     function = create(embedded_aws, "return [breakpoint(9)]", PYTHONBREAKPOINT=hook)
     assert invoke(embedded_aws, function) == [result]
+
+
+def test_a_batch_can_have_more_than_ten_messages(embedded_aws):
+    function = create(embedded_aws, "print('batch of', len(event['Records']))")
+    url = embedded_aws.sqs.create_queue(QueueName=function)["QueueUrl"]
+    for number in range(37):
+        embedded_aws.sqs.send_message(QueueUrl=url, MessageBody=str(number))
+    arn = embedded_aws.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
+    embedded_aws.lambda_.create_event_source_mapping(
+        EventSourceArn=arn, FunctionName=function, BatchSize=25, MaximumBatchingWindowInSeconds=1
+    )
+
+    def sizes():
+        return sorted(map(int, re.findall(r"batch of (\d+)", "\n".join(embedded_aws.lambda_logs(function)))))
+
+    wait_until(lambda: sum(sizes()) == 37, what="all messages")
+    assert sizes() == [12, 25]

@@ -9,6 +9,8 @@ from typing import Any, Final
 _INIT_SECONDS: Final = 10
 """Lambda's time limit for initialization. After that, Lambda retries it under the function's own timeout."""
 
+_RECEIVE_LIMIT: Final = 10
+
 _INIT_FAILED: Final = "Worker init failed: "
 _DIED: Final = "Worker process died"
 
@@ -143,6 +145,22 @@ def _edit_script(runtime: Any, start: str, changes: dict[str, str]) -> None:
     for old, new in changes.items():
         script = script.replace(old, new)
     runtime._PYTHON_WORKER_SCRIPT = start + script
+
+
+def fill_batches(sqs: Any) -> None:
+    """Make MiniStack deliver up to a mapping's ``BatchSize`` of the waiting messages. Unpatched, it stops at ten."""
+    receive = sqs._receive_messages_for_esm
+
+    def receive_all(queue_url: str, count: int) -> list[Any]:
+        batch: list[Any] = []
+        for start in range(0, count, _RECEIVE_LIMIT):
+            received = receive(queue_url, count - start)
+            batch += received
+            if len(received) < _RECEIVE_LIMIT:
+                break
+        return batch
+
+    sqs._receive_messages_for_esm = receive_all
 
 
 _PREFIXES: Final = {"CLAIM_CHECK_INBOX_TABLE": "CLAIM_CHECK_", "CLAIM_CHECK_INGEST_APPLY_PUT": "CLAIM_CHECK_INGEST_"}
