@@ -20,6 +20,7 @@ from rich.table import Table
 from benchmarks import page, results
 from benchmarks.figure import BenchmarkError, Figure, how_notes
 from benchmarks.figures import (
+    bulk,
     commands,
     compression,
     contention,
@@ -57,6 +58,7 @@ Measure: TypeAlias = Callable[[Stand], Iterable[Figure]]
 GROUPS: Final[Mapping[str, Measure]] = {
     "sizes": function_sizes.measure,
     "peers": peers.measure,
+    "bulk": bulk.measure,
     "worker": worker.measure,
     "fanferro": fanferro.measure,
     "postgres": postgres.measure,
