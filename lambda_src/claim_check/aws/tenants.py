@@ -15,10 +15,10 @@ import botocore
 from botocore.credentials import Credentials, DeferredRefreshableCredentials
 from botocore.exceptions import BotoCoreError, ClientError
 
-from claim_check.aws.botocore_fixes import refresh_per_process
 from claim_check.aws.failures import code_of, credentials_fix, credentials_outage, kind_of
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.errors import AccessDenied, Unavailable
+from claim_check.private_apis.botocore_fixes import refresh_per_process
 from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 
 if TYPE_CHECKING:

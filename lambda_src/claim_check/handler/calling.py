@@ -24,7 +24,6 @@ from claim_check.errors import (
     RetryLater,
     UnsupportedVersion,
 )
-from claim_check.handler.futures import is_future, wait_for_futures_in
 from claim_check.handler.message import Message
 from claim_check.handler.signatures import FITTED, fit_of, hides_model, is_our_wrapper
 from claim_check.handler.unit_of_work import find_unit
@@ -32,8 +31,9 @@ from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.room import StartOver
 from claim_check.private_apis.forgotten_awaits import watch_for_forgotten_awaits
+from claim_check.private_apis.futures import is_future, wait_for_futures_in
+from claim_check.private_apis.own_code import ROUTES
 from claim_check.runtime import Deadline
-from claim_check.telemetry.own_code import ROUTES
 
 _LOOKUPS: Final = "__claim_check_expects__"
 """The attribute that lists a handler's `expecting` functions, so that they can run before the payload is opened."""
@@ -342,7 +342,7 @@ def _finished(result: object, handler: Callable[..., Any], deadline: Deadline | 
     if result is None:
         return None
     if inspect.isawaitable(result):
-        from claim_check.handler import event_loops  # asyncio takes 70 ms to import
+        from claim_check.private_apis import event_loops  # asyncio takes 70 ms to import
 
         return _finished(event_loops.run(result, handler, deadline), handler, deadline, in_iterators=in_iterators)
     awaitables = wait_for_futures_in(result, deadline, in_iterators=in_iterators)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Self, TypeVar
 
-from claim_check.handler.frameworks.decorators import check_write
+from claim_check.private_apis.decorators import check_write
 
 if TYPE_CHECKING:
     from claim_check.handler.unit_of_work import UnitOfWork

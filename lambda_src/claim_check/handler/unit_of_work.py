@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, TypeVar
 
 from claim_check.errors import CommitFailed, InvalidSetting, PermanentError
 from claim_check.handler.commit import LostRace, is_interruption
-from claim_check.handler.commit_checks import Outages
+from claim_check.handler.outages import Outages
 
 if TYPE_CHECKING:
     from claim_check.handler.message import Message

@@ -30,7 +30,7 @@ VERSION_DEPENDENT = {
     "Custom::Trigger",
 }
 LIBRARY_TESTS = (
-    "aws/test_ca_bundle.py",
+    "private_apis/test_ca_bundle.py",
     "aws/test_requests.py",
     "dynamodb/test_client.py",
     "aws/test_forks.py",

@@ -15,7 +15,7 @@ import psycopg
 import pytest
 
 from claim_check import EventStates, InvalidSetting, PayloadStore, Producer, PublishError, Unavailable
-from claim_check.aws.botocore_fixes import CheckedParsers, check_responses
+from claim_check.private_apis.botocore_fixes import CheckedParsers, check_responses
 from claim_check.testing import InMemoryObjects
 from tests.support.pages import EXAMPLES
 from tests.support.publisher_shell import FILE, INLINE, PROFILES, VARIABLES, accept, key_of, publisher_shell

@@ -14,10 +14,10 @@ import pytest
 from botocore.credentials import RefreshableCredentials
 
 from claim_check import Event, Producer
-from claim_check.aws.botocore_fixes import refresh_per_process
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.aws.session import Clients, shared
 from claim_check.metrics import Metric
+from claim_check.private_apis.botocore_fixes import refresh_per_process
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sharing.permits import Permits
 from claim_check.telemetry.gathered_metrics import GatheredMetrics, emitted_at_end

@@ -36,7 +36,9 @@ LONGEST_WAIT = "claim_check.sharing.permits._MAX_WAIT_SECONDS"
 def new_process(monkeypatch):
     monkeypatch.setattr(paths, "_users", PerProcess(paths._Users))
     monkeypatch.setattr(paths, "_WAIT_SECONDS", 60)
-    monkeypatch.setattr("claim_check.handler.shared_loop.BLOCKED_SECONDS", 0.2)  # handlers poll for their neighbors
+    monkeypatch.setattr(
+        "claim_check.private_apis.shared_loop.BLOCKED_SECONDS", 0.2
+    )  # handlers poll for their neighbors
     count_waiters(monkeypatch)
     yield
     assert paths._users.get().messages == []

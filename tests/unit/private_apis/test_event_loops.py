@@ -12,8 +12,8 @@ import pytest
 
 from claim_check import DeadlineExceeded, InvalidSetting, Router, Table, Transaction
 from claim_check.dynamodb.unit_of_work import DynamoDbUnit
-from claim_check.handler import event_loops
 from claim_check.handler.calling import deciding_error, synchronous
+from claim_check.private_apis import event_loops
 from claim_check.runtime import Deadline, Runtime
 from claim_check.testing import run
 from tests.support.async_handlers import in_a_worker, in_the_test_kit, installed_library, on_threads

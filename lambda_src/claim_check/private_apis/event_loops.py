@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
 from claim_check.errors import DeadlineExceeded, InvalidSetting
-from claim_check.handler.futures import pending_tasks_in
-from claim_check.handler.shared_loop import BLOCKED_SECONDS, CLOSING, Borrower, is_task
 from claim_check.handler.unit_of_work import refuse
-from claim_check.telemetry.own_code import OwnCode
+from claim_check.private_apis.futures import pending_tasks_in
+from claim_check.private_apis.own_code import OwnCode
+from claim_check.private_apis.shared_loop import BLOCKED_SECONDS, CLOSING, Borrower, is_task
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline

@@ -15,8 +15,8 @@ from benchmarks.figures import peers
 from benchmarks.pipeline import claim_record, handle
 from benchmarks.stand import Stand
 from claim_check.aws import wiring
-from claim_check.aws.botocore_fixes import read_ca_bundle_once
 from claim_check.aws.session import Clients
+from claim_check.private_apis.botocore_fixes import read_ca_bundle_once
 from claim_check.settings import ConsumerSettings
 from tests.support.programs import needs
 

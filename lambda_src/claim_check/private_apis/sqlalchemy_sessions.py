@@ -10,8 +10,8 @@ from functools import cache
 from typing import Any, Final
 from weakref import WeakSet
 
-from claim_check.handler.frameworks.decorators import check_added, may_be_decorated
 from claim_check.handler.unit_of_work import UnitOfWork, find_unit
+from claim_check.private_apis.decorators import check_added, may_be_decorated
 from claim_check.sql.handler_connection import JoinedConnection
 
 _used: Final[ContextVar[Sessions | None]] = ContextVar("sessions of a handler", default=None)

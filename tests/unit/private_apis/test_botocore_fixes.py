@@ -6,10 +6,10 @@ import pytest
 from botocore.exceptions import ClientError, UnknownServiceError
 from botocore.loaders import Loader
 
-from claim_check.aws.botocore_fixes import ServiceModels, UnreadableResponse
 from claim_check.aws.failures import kind_of
 from claim_check.aws.session import Clients, shared
 from claim_check.messages.payload_kinds import UnverifiedClaim
+from claim_check.private_apis.botocore_fixes import ServiceModels, UnreadableResponse
 from claim_check_ops.operations.dlq.role import ConsumerRole
 from tests.support.scripted_aws import scripted_aws
 
