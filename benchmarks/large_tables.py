@@ -32,7 +32,8 @@ INSERT INTO claim_check.outbox (
 SELECT %(destination)s || '#' || %(tenant)s || '#' || id, %(state)s, %(destination)s, %(tenant)s, 'OrderPlaced', id,
   0, 2, at, at, now() + %(due_in)s::int * interval '1 second', false, id, repeat('x', 300), '{}',
   name, '@' || %(destination)s || '#' || left(encode(sha256(name::bytea), 'hex'), 32),
-  CASE WHEN name IS NOT NULL AND %(state)s <> 'SENT' THEN (1000000 * extract(epoch FROM at))::bigint END,
+  CASE WHEN name IS NOT NULL AND %(state)s NOT IN ('SENT', 'SCHEDULED')
+    THEN (1000000 * extract(epoch FROM at))::bigint END,
   CASE WHEN name IS NOT NULL THEN id END
 FROM generate_series(1, %(rows)s) AS number, md5(number || random()::text) AS id,
   LATERAL (

@@ -118,7 +118,7 @@ def place(embedded_aws: EmbeddedAws, postgres_server: EmbeddedPostgres) -> Place
     url = postgres_server.url.replace(":@/postgres", f":{PASSWORD}@/{name}")
     made = Place(embedded_aws, url)
     assert "Fix: run claim-check db migrate" in made.run("status", code=2)
-    assert made.run("db", "migrate") == made.run("db", "migrate", "--database", url) == "The tables are at version 2.\n"
+    assert made.run("db", "migrate") == made.run("db", "migrate", "--database", url) == "The tables are at version 3.\n"
     database(url).execute(b"CREATE TABLE upload (id text)")
     return made
 

@@ -121,6 +121,17 @@ def fifo_outbox(pipeline):
     pipeline.stage(event("behind-discarded", group="b"))
 
 
+def fifo_delayed(pipeline):
+    """Two scheduled rows that are due in 30 days, one that was discarded, and one that was released but not sent."""
+    pipeline.stage(*(event(name, group="a") for name in ("first", "discarded", "second")), delay=30 * 86_400)
+    failed_rows = pipeline.failed_rows()
+    (discarded,) = (row for row in failed_rows.rows("SCHEDULED") if row.message_id == "discarded")
+    failed_rows.discard(discarded.key)
+    pipeline.stage(event("released", group="a"), delay=30)
+    with mock.patch.object(SqsQueue, "send_batch", side_effect=Unavailable("no answer")):
+        pipeline.sweep()
+
+
 def ledger(pipeline):
     """An object, a tombstone, a message that has failed once, and the checkpoint of a finished reconciliation."""
     s3 = pipeline.aws.s3
@@ -299,6 +310,7 @@ SCENARIOS = (
     dead_letters,
     archive,
     fifo_outbox,
+    fifo_delayed,
     ledger,
     ledger_outage,
     ledger_checkpoint,
@@ -324,6 +336,7 @@ SQL_SCENARIOS = (
     inbox,
     dead_letters,
     fifo_outbox,
+    fifo_delayed,
     compressed_payloads,
     kept_messages,
     fifo_copies,

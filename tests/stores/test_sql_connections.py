@@ -233,7 +233,7 @@ def test_existing_tables_are_still_migrated_with_a_non_utf8_encoding(postgres_se
     ((name,),) = database.execute(b"SELECT current_database()")
     url = urlsplit(postgres_server.url)._replace(path=f"/{name}").geturl()
     with closing(postgres.database(f"{url}&client_encoding=LATIN1")) as latin:
-        assert migrate(latin) == 2
+        assert migrate(latin) == 3
 
 
 def test_a_database_that_does_not_exist_is_reported_with_its_fix(postgres_server):

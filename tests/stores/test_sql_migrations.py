@@ -14,7 +14,7 @@ import psycopg
 import pytest
 from typer.testing import CliRunner
 
-from benchmarks.large_tables import block_groups, fill_outbox
+from benchmarks.large_tables import analyze, block_groups, fill_outbox, rows_read
 from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
 from claim_check.spec.tables import InboxState
 from claim_check.sql import Connection, Database, PostgresInbox, PostgresOutbox, migrations
@@ -344,3 +344,55 @@ def test_the_printed_sql_skips_indexing_a_large_table_and_says_to_run_migrate(wo
     assert migrations.is_pending(world.database)
     migrate(world.database)
     assert not migrations.is_pending(world.database)
+
+
+# --- The index for delayed events -------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def before_delays(world: SqlWorld) -> SqlWorld:
+    """An application whose tables have version 2."""
+    world.database.execute(migrations.migrations()[2][0].encode())
+    return world
+
+
+def test_an_event_can_be_delayed_only_after_the_migration(before_delays: SqlWorld) -> None:
+    world = before_delays
+    outbox = world.outbox()
+
+    def delay() -> None:
+        with outbox.transaction() as tx:
+            outbox.stage(event_of("due", group="g"), tx, deliver_at=world.after(0))
+
+    with pytest.raises(Unavailable, match=r"deliver_at: .* Fix: run claim-check db migrate"):
+        delay()
+    assert world.states() == []
+    migrate(world.database)
+    delay()
+    world.relay().run(remaining_seconds=60)
+    assert world.sent() == ["due"]
+
+
+def test_before_the_migration_nothing_searches_the_table_for_delayed_events(before_delays: SqlWorld) -> None:
+    world = before_delays
+    world.database.close()  # `rows_read` needs a single connection
+    fill_outbox(world.database, 3000, state="SENT")
+    analyze(world.database)
+
+    def look() -> None:
+        world.process().run(remaining_seconds=60)
+        assert list(world.table.open_rows("SCHEDULED")) == []
+
+    assert rows_read(world.database, look) < 100
+
+
+def test_the_printed_sql_gives_up_on_the_index_instead_of_blocking_a_busy_table(before_delays, writer) -> None:
+    notices: list[str] = []
+    with before_delays.connection(autocommit=True, options="-c statement_timeout=60s") as connection:
+        connection.add_notice_handler(lambda notice: notices.append(notice.message_primary or ""))
+        connection.execute(migrations.migrations()[3][0].encode())
+    assert notices[-1].endswith("too busy to be indexed in a transaction. Fix: run claim-check db migrate")
+    writer.commit()
+    assert migrations.is_pending(before_delays.database)
+    migrate(before_delays.database)
+    assert not migrations.is_pending(before_delays.database)

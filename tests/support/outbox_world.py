@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import Any
 
 from claim_check.dynamodb.transaction import Transaction
@@ -14,6 +15,7 @@ from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.outbox import Outbox
+from claim_check.outbox.delays import Delays
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.rows import OutboxRow
 from claim_check.outbox.sweep import StreamRelay, Sweep, Swept
@@ -37,6 +39,7 @@ ORDERS = Table("orders", partition_key="pk")
 REMAINING_SECONDS = 60.0
 BEFORE_SEND_SECONDS = 86_400
 TTL_SECONDS = 30 * 86_400
+MAX_DELAY_SECONDS = 30 * 86_400
 
 
 @dataclass
@@ -65,6 +68,7 @@ class OutboxWorld:
         self.queue = InMemoryQueues(self.clock, faults=self.faults)
         self.queue.create(self.queue_url, visibility_timeout=360)
         self.telemetry = RecordedTelemetry()
+        self.delays = Delays(MAX_DELAY_SECONDS)
         self._tokens = itertools.count(1)
         self._read = 0
 
@@ -89,7 +93,7 @@ class OutboxWorld:
             )
             for name in destinations
         }
-        return Outbox(producers, self.table, runtime=self.runtime())
+        return Outbox(producers, self.table, runtime=self.runtime(), delays=self.delays)
 
     def runtime(self) -> Runtime:
         return self.clock.runtime(telemetry=self.telemetry, new_id=self.new_token)
@@ -102,6 +106,10 @@ class OutboxWorld:
 
     def new_token(self) -> str:
         return f"token-{next(self._tokens)}"
+
+    def after(self, seconds: float) -> datetime:
+        """The time that many seconds from now, for ``deliver_at``."""
+        return datetime.fromtimestamp(self.clock.now() + seconds, UTC)
 
     # --- What they do -----------------------------------------------------------------------------------------------
 
@@ -179,11 +187,12 @@ def place_order(
     *,
     group: str | None = None,
     content: bytes = b"{}",
+    deliver_at: datetime | None = None,
     **event: Any,
 ) -> None:
     """Write an order and stage its message in one transaction."""
     tx.put(ORDERS, {"pk": identity})
-    outbox.stage(event_of(identity, group=group, payload=content, **event), tx)
+    outbox.stage(event_of(identity, group=group, payload=content, **event), tx, deliver_at=deliver_at)
 
 
 def event_of(identity: str | None, *, group: str | None = None, **fields: Any) -> Event:

@@ -9,6 +9,7 @@ import time
 import urllib.request
 from collections import Counter
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import Any
 from unittest import mock
 from urllib.parse import urlencode
@@ -310,11 +311,13 @@ class Pipeline:
     def outbox(self, **changed):
         return self.wired(wiring.outbox, settings.OutboxSettings, changed)
 
-    def stage(self, *events, **changed):
-        outbox = self.outbox(**changed)
+    def stage(self, *events, delay=None, **changed):
+        """Commit each event to the outbox, with a ``delay`` in seconds if there is one."""
+        outbox = self.outbox(outbox_max_delay_seconds=delay or 0, **changed)
+        deliver_at = None if delay is None else datetime.fromtimestamp(self.runtime.now() + delay, UTC)
         for staged in events:
             with outbox.transaction() as tx:
-                outbox.stage(staged, tx)
+                outbox.stage(staged, tx, deliver_at=deliver_at)
 
     def sweep(self, **changed):
         """Send the rows of the outbox that are due a minute later."""

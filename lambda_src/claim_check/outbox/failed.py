@@ -1,4 +1,4 @@
-"""Operator actions on outbox rows whose sends failed: retry a row, end its backoff, or discard it."""
+"""Operator actions on unsent outbox rows: retry a row, end its backoff, or discard it."""
 
 from __future__ import annotations
 
@@ -64,10 +64,10 @@ class FailedRows:
 
     def discardable(self, key: str) -> OutboxRow | Decided:
         """Return the row that `discard` would discard, or else the reason why it wouldn't."""
-        return self._row(key, "FAILED")
+        return self._row(key, "FAILED", "SCHEDULED")
 
     def discard(self, key: str) -> Decided:
-        """Discard a failed row, so that it's never sent and its FIFO group continues without it."""
+        """Discard a failed or scheduled row, so that it's never sent and its FIFO group continues without it."""
         row = self.discardable(key)
         if not isinstance(row, OutboxRow):
             return row
@@ -75,6 +75,8 @@ class FailedRows:
         discarded = replace(
             row, state="DISCARDED", body=None, attributes={}, updated_at=now, ttl=int(now) + self._settings.ttl_seconds
         )
+        if row.state == "SCHEDULED":
+            return "discarded" if self._store.replace_scheduled(row, discarded) else "not failed"
         return "discarded" if self._store.replace_failed(discarded, self._runtime) else "not failed"
 
     def _row(self, key: str, *states: OutboxState) -> OutboxRow | Decided:

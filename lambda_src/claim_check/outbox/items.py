@@ -23,7 +23,7 @@ from claim_check.dynamodb.writes import Condition, Table, TableWrite
 from claim_check.errors import CommitFailed, OutboxFull, Unavailable
 from claim_check.handler.unit_of_work import UnitOfWork, unit_of
 from claim_check.messages.delivery import MessageAttribute
-from claim_check.outbox.rows import OutboxRow, ended_transaction, refused_type, staged_before
+from claim_check.outbox.rows import WRITE_RETRY, OutboxRow, ended_transaction, refused_type, staged_before
 from claim_check.runtime import Deadline, Retry, Runtime
 from claim_check.spec import tables
 from claim_check.spec.limits import OUTBOX_GROUP_MAX_PENDING, TRANSACTION_MAX_ITEMS
@@ -34,6 +34,9 @@ _ABSENT: Final = Condition(expression=f"attribute_not_exists({PARTITION_KEY})")
 _IS_FAILED, _FAILED = tables.state_condition(":failed", "FAILED", FORMER_OUTBOX_STATES)
 _STILL_FAILED: Final = Condition(expression=_IS_FAILED, names={"#state": "state"}, values=_FAILED)
 _MOST_BEFORE: Final = OUTBOX_GROUP_MAX_PENDING - TRANSACTION_MAX_ITEMS
+_MOST_BEFORE_RELEASE: Final = OUTBOX_GROUP_MAX_PENDING // 2
+"""Released rows leave room in their group. If they filled it, transactions that stage ordinary events would fail."""
+
 _RETRY: Final = Retry(attempts=8, base=0.05, cap=1.0, budget=20.0)
 """The retry policy for a commit. Conflicts between writers to the same group clear within milliseconds."""
 
@@ -46,6 +49,9 @@ def outbox_item(row: OutboxRow) -> dict[str, Any]:
     if row.state in {"PENDING", "FAILED"}:
         item[OPEN_SHARD] = tables.outbox_open_shard(row.key)
         item[OPEN_SINCE] = tables.open_since(row.state, row.staged_at)
+    elif row.state == "SCHEDULED":
+        item[OPEN_SHARD] = tables.outbox_due_shard(row.group_key or row.key)
+        item[OPEN_SINCE] = tables.due_order(row.due_at, row.staged_at)
     return {name: value for name, value in item.items() if value != {} and (name, value) != (TTL, 0)}
 
 
@@ -62,6 +68,12 @@ def _attribute(stored: Mapping[str, Any]) -> MessageAttribute:
     if not isinstance(value, str):
         value = bytes(value)  # boto3 wraps bytes
     return MessageAttribute(data_type=stored["type"], value=value)
+
+
+def still_scheduled(row: OutboxRow) -> Condition:
+    """Return the condition that a scheduled row is unchanged. One that was erased and staged again has another time."""
+    values = {":scheduled": "SCHEDULED", ":at": tables.plain(row.staged_at)}
+    return Condition(expression="#state = :scheduled AND stagedAt = :at", names={"#state": "state"}, values=values)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,7 +126,7 @@ class OutboxItems(ABC):
         if not unit_of(tx).is_standalone:
             self._reject_if_pending(row, tx)
         # List the row in its group first: an entry without a row is harmless, but an unlisted row is never sent.
-        if row.group_key is not None:
+        if row.group_key is not None and row.state != "SCHEDULED":
             full = OutboxFull(
                 f"destination {row.destination}: more than {_MOST_BEFORE} messages in one group are still unsent; see "
                 "the OutboxLag alarm in the runbook"
@@ -158,6 +170,31 @@ class OutboxItems(ABC):
         self._append(row, tx, most=OUTBOX_GROUP_MAX_PENDING)
         return self._commit(tx, runtime) is None
 
+    def join_group(self, rows: Sequence[OutboxRow], runtime: Runtime) -> None:
+        """Release scheduled rows of one FIFO group in one transaction, without any that are no longer scheduled.
+
+        Raises:
+            OutboxFull: The group has too many unsent rows. Nothing was released.
+            Unavailable: The table didn't respond.
+        """
+        left = list(rows)
+        while left:
+            tx = Transaction(DynamoDbUnit(Deadline(runtime, math.inf)))
+            for row in left:
+                tx.put(self._table, outbox_item(row.released(runtime.now())), condition=still_scheduled(row))
+            group = {PARTITION_KEY: left[0].group_key}
+            places = [row.place for row in left]
+            tx.append(self._table, group, "pending", places, most=_MOST_BEFORE_RELEASE, remove=[TTL])
+            refused = self._commit(tx, runtime, WRITE_RETRY)
+            if refused is None:
+                return
+            if refused == len(left):
+                raise OutboxFull(
+                    f"destination {left[0].destination}: delayed events are waiting, because more than "
+                    f"{_MOST_BEFORE_RELEASE} messages in their group are still unsent"
+                )
+            del left[refused]
+
     def _reject_if_pending(self, row: OutboxRow, tx: Transaction) -> None:
         """Raise an error if this transaction has already staged a row with the same key, as PostgreSQL would."""
         for write in tx.writes:
@@ -177,9 +214,9 @@ class OutboxItems(ABC):
         tx.put(self._table, outbox_item(row), condition=_STILL_FAILED)
         return tx
 
-    def _commit(self, tx: Transaction, runtime: Runtime) -> int | None:
+    def _commit(self, tx: Transaction, runtime: Runtime, retry: Retry = _RETRY) -> int | None:
         token = runtime.new_id()
-        return _RETRY.call(lambda: self.commit(tx.writes, token=token), runtime)
+        return retry.call(lambda: self.commit(tx.writes, token=token), runtime)
 
     def _explain(self, refused: TableWrite) -> None:
         """Raise `AlreadyStaged` or `Conflict` if DynamoDB rejected a write because its outbox row already exists."""

@@ -7,13 +7,16 @@ current owner can advance a group.
 from __future__ import annotations
 
 import math
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 from typing import Final, Protocol, TypeVar
 
 from claim_check.errors import Unavailable
+from claim_check.outbox.due_items import DueItems, DueItemStore
 from claim_check.outbox.items import Group
 from claim_check.outbox.rows import BATCH, WRITE_RETRY, OutboxRow, Run, report_if_unknown
 from claim_check.spec.tables import OutboxState
@@ -30,7 +33,7 @@ _TIMED_OUT_SECONDS: Final = WRITE_RETRY.budget - WRITE_RETRY.cap
 _Answer = TypeVar("_Answer")
 
 
-class OutboxItemStore(Protocol):
+class OutboxItemStore(DueItemStore, Protocol):
     """The DynamoDB requests that lease rows and groups, and that record send results. Every request is idempotent."""
 
     def rows(self, keys: Sequence[str]) -> Mapping[str, OutboxRow]:
@@ -38,6 +41,9 @@ class OutboxItemStore(Protocol):
 
     def open_rows(self, state: OutboxState) -> Iterator[OutboxRow]:
         """Yield the rows in a state. See `claim_check.outbox.rows.OutboxStore`."""
+
+    def replace_scheduled(self, stored: OutboxRow, row: OutboxRow) -> bool:
+        """Overwrite a scheduled row. See `claim_check.outbox.rows.OutboxStore`."""
 
     def lease_row(self, key: str, *, owner: str, now: float, until: float) -> OutboxRow | None:
         """Lease and return a standard queue's row. Return None if it isn't pending or due, or another relay has it."""
@@ -55,7 +61,7 @@ class OutboxItemStore(Protocol):
         """If ``owner`` holds the group's lease, save its first row's result, advance the group, and return True."""
 
     def drop_head(self, key: str, *, group: str, owner: str) -> bool:
-        """If ``owner`` holds the lease, remove a group's first entry, whose row is missing, sent, or discarded."""
+        """If ``owner`` holds the lease, remove a group's first entry, whose row is missing, finished, or scheduled."""
 
     def release_group(self, key: str, *, owner: str, emptied: bool, ttl: int) -> bool:
         """Release ``owner``'s lease on a group, and return whether it was released. An empty group expires at ``ttl``.
@@ -74,17 +80,36 @@ class ItemLeases:
     def __init__(self, store: OutboxItemStore, run: Run) -> None:
         self.store = store
         self.run = run
-        self.pending = 0
+        self._counted: set[str] = set()
         self.oldest = math.inf
         found = self._due() if run.keys is None else self._reported(run.keys)
         self._rows = chain(tuple(run.interrupted), found)
+        self._scheduled = DueItems(store, run)
+        self._released: deque[OutboxRow] = deque()
         self._groups: dict[str, GroupLease] = {}
         self._keys: dict[str, list[str]] = {}
         self._failed: set[str] = set()
 
     @property
+    def pending(self) -> int:
+        return len(self._counted)  # a row can be seen twice: before and after its release
+
+    @property
     def failed(self) -> frozenset[str]:
         return frozenset(key for name in self._failed for key in self._keys[name])
+
+    def release_scheduled(self) -> bool:
+        """Release the next due rows of FIFO groups. A standard queue's row is released together with its lease."""
+        if self._released:
+            return True
+        portion = self._scheduled.read()
+        self._counted.update(row.key for row in portion)
+        self.oldest = min(self.oldest, self._scheduled.oldest)
+        for row in self._scheduled.join_groups(portion):
+            if _name(row) not in self._groups and _name(row) not in self._failed:
+                self._keys.pop(_name(row), None)  # this pass may have finished the group already
+            self._released.append(row)
+        return self._scheduled.has_more
 
     def next(self) -> Sequence[OutboxRow]:
         """Return up to `BATCH` rows: the next one of each leased FIFO group, and then newly leased ones."""
@@ -124,7 +149,8 @@ class ItemLeases:
         monotonic = self.run.runtime.monotonic
         ends = monotonic() + _GATHER_SECONDS
         rows = []
-        for row in self._rows:
+        released = (self._released.popleft() for _ in range(len(self._released)))
+        for row in chain(released, self._rows):
             if row is not None:
                 rows.append(row)
             size = held + len(rows)
@@ -164,7 +190,7 @@ class ItemLeases:
             if row.state != "PENDING":
                 report_if_unknown(row, self.run.runtime.telemetry)
                 continue
-            self.pending += 1
+            self._counted.add(row.key)
             self.oldest = min(self.oldest, row.staged_at)
             if not self.run.has_time():
                 return  # skipping rows that aren't due takes time too
@@ -179,6 +205,9 @@ class ItemLeases:
             return None
         if row.group_key is None:
             now = run.runtime.now()
+            if row.state == "SCHEDULED":
+                leased = replace(row.released(now), owner=run.owner, lease_until=run.until)
+                return leased if self.retry(lambda: self.store.replace_scheduled(row, leased)) else None
             return self.retry(lambda: self.store.lease_row(row.key, owner=run.owner, now=now, until=run.until))
         group = self.lease_group(row.group_key)
         if group is None:
@@ -251,7 +280,8 @@ class GroupLease:
         while self._ours and (self._pending or self._refilled()):
             key = f"{self._destination}#{self._pending[0]}"
             row = self._row(key)
-            if row is None or row.state in {"SENT", "DISCARDED"}:
+            # An entry names a scheduled row only if the event was erased while pending, and then staged with a delay.
+            if row is None or row.state in {"SENT", "DISCARDED", "SCHEDULED"}:
                 drop = partial(self._leases.store.drop_head, key, group=self.name, owner=self._leases.run.owner)
                 if self._leases.retry(drop):
                     self._advance()

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.dynamodb.client import ConditionFailed, get_items, query, scan, scan_changed, transact, update, write
 from claim_check.dynamodb.writes import TableWrite
-from claim_check.outbox.items import Group, OutboxItems, outbox_group, outbox_item, outbox_row
+from claim_check.outbox.items import Group, OutboxItems, outbox_group, outbox_item, outbox_row, still_scheduled
 from claim_check.outbox.leases import ItemLeases
 from claim_check.outbox.rows import OutboxRow, Run
 from claim_check.spec import tables
@@ -31,6 +31,9 @@ _INDEX_RANGES: Final = {
 }
 """The index ranges that hold each state's rows. ``FAILED`` covers every indexed row that isn't pending."""
 
+_DUE_PAGE_ROWS: Final = 200
+"""Pages of scheduled rows are small, because one is read from every shard before the first row is known."""
+
 
 class DynamoDbOutbox(OutboxItems):
     """Implements `claim_check.outbox.rows.OutboxStore` on one DynamoDB table."""
@@ -48,22 +51,38 @@ class DynamoDbOutbox(OutboxItems):
         return {row.key: row for row in map(outbox_row, filter(is_outbox_row, items))}
 
     def open_rows(self, state: OutboxState, destinations: Collection[str] | None = None) -> Iterator[OutboxRow]:
+        if state == "SCHEDULED":
+            yield from self._scheduled(tables.due_order(), destinations)
+            return
         for shard in tables.outbox_open_shards():
             parts = [self._indexed(shard, condition, bound) for condition, bound in _INDEX_RANGES.get(state, ())]
             for row in heapq.merge(*parts, key=lambda row: row.staged_at):
                 if destinations is None or row.destination in destinations:
                     yield row
 
+    def due_rows(self, now: float, destinations: Collection[str] | None = None) -> Iterator[OutboxRow]:
+        return self._scheduled(tables.due_order(now), destinations)
+
     def open_shards(self, destination: str) -> list[Iterator[OutboxRow]]:  # noqa: ARG002 - destinations share the shards
         return [
             map(outbox_row, query(self._client, self.name, "openShard = :shard", {":shard": one}, IndexName=OPEN_INDEX))
-            for one in tables.outbox_open_shards()
+            for one in tables.outbox_open_shards() + tables.outbox_due_shards()
         ]
 
-    def _indexed(self, shard: str, condition: str, bound: str) -> Iterator[OutboxRow]:
+    def _scheduled(self, last: str, destinations: Collection[str] | None) -> Iterator[OutboxRow]:
+        """Yield the scheduled rows earliest first, up to those whose sort key starts with ``last``."""
+        shards = [
+            self._indexed(shard, "openSince < :state", f"{last}$", Limit=_DUE_PAGE_ROWS)
+            for shard in tables.outbox_due_shards()
+        ]
+        for row in heapq.merge(*shards, key=lambda row: (row.due_at, row.staged_at)):
+            if destinations is None or row.destination in destinations:
+                yield row
+
+    def _indexed(self, shard: str, condition: str, bound: str, **options: int) -> Iterator[OutboxRow]:
         condition = f"openShard = :shard AND {condition}"
         values = {":shard": shard, ":state": bound}
-        return map(outbox_row, query(self._client, self.name, condition, values, IndexName=OPEN_INDEX))
+        return map(outbox_row, query(self._client, self.name, condition, values, IndexName=OPEN_INDEX, **options))
 
     def changed_rows(
         self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
@@ -84,6 +103,11 @@ class DynamoDbOutbox(OutboxItems):
     def commit(self, writes: Sequence[TableWrite], *, token: str) -> int | None:
         failed = transact(self._client, writes, token=token)
         return None if failed is None else failed.index
+
+    def replace_scheduled(self, stored: OutboxRow, row: OutboxRow) -> bool:
+        condition = still_scheduled(stored)
+        put = replace(self._put(row), condition=condition.expression, values=condition.values)
+        return self._write(put, row)
 
     def end_backoff(self, key: str, *, now: float) -> bool:
         condition = "#state = :pending AND dueAt > :now"
@@ -134,10 +158,7 @@ class DynamoDbOutbox(OutboxItems):
                 names={**put.names, **_OWNER},
                 values={**put.values, ":owner": owner},
             )
-        answer = write(self._client, put)
-        if isinstance(answer, ConditionFailed):
-            return answer.item is not None and outbox_row(answer.item) == row
-        return True
+        return self._write(put, row)
 
     def settle_head(self, row: OutboxRow, *, group: str, owner: str) -> bool:
         return self._pop(row.place, group, owner, self._put(row), what=row.state)
@@ -147,11 +168,18 @@ class DynamoDbOutbox(OutboxItems):
             action="ConditionCheck",
             table=self.name,
             key={PARTITION_KEY: key},
-            condition="attribute_not_exists(pk) OR #state IN (:sent, :discarded)",
+            condition="attribute_not_exists(pk) OR #state IN (:sent, :discarded, :scheduled)",
             names=_STATE,
-            values={":sent": "SENT", ":discarded": "DISCARDED"},
+            values={":sent": "SENT", ":discarded": "DISCARDED", ":scheduled": "SCHEDULED"},
         )
         return self._pop(key.partition("#")[2], group, owner, check, what="drop")
+
+    def _write(self, put: TableWrite, row: OutboxRow) -> bool:
+        """Return whether ``row`` is stored now, by this request or by an earlier one whose response was lost."""
+        answer = write(self._client, put)
+        if isinstance(answer, ConditionFailed):
+            return answer.item is not None and outbox_row(answer.item) == row
+        return True
 
     def _put(self, row: OutboxRow) -> TableWrite:
         return TableWrite(

@@ -267,10 +267,12 @@ def outbox_due_shards() -> list[str]:
     return [f"due-{shard}" for shard in outbox_open_shards()]
 
 
-def due_order(due_at: float, staged_at: float) -> str:
-    """Return a scheduled row's sort key in the index. Its times have a fixed width, so that they sort correctly."""
-    times = (datetime.fromtimestamp(seconds, UTC) for seconds in (due_at, staged_at))
-    return "#".join(["SCHEDULED", *(f"{time:%Y-%m-%dT%H:%M:%S.%fZ}" for time in times)])
+def due_order(*times: float) -> str:
+    """Return a scheduled row's sort key from its due time and its staging time, or the start of one from fewer times.
+
+    Unlike in `open_since`, the times have a fixed width, because a group's order depends on how they sort.
+    """
+    return "#".join(["SCHEDULED", *(f"{datetime.fromtimestamp(time, UTC):%Y-%m-%dT%H:%M:%S.%fZ}" for time in times)])
 
 
 # --- Ledger ---------------------------------------------------------------------------------------------------------

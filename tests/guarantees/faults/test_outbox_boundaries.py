@@ -1,4 +1,4 @@
-"""An outbox publishes exactly the committed events if staging, relaying, or sweeping crashes at any call.
+"""An outbox publishes exactly the committed events if staging, relaying, sweeping, or releasing crashes at any call.
 
 The calls are recorded from a successful run, and a crash is tried before and after each one.
 """
@@ -6,14 +6,16 @@ The calls are recorded from a successful run, and a crash is tried before and af
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 import pytest
 
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import TableWrite
-from claim_check.errors import AlreadyStaged
+from claim_check.errors import AlreadyStaged, Unavailable
 from claim_check.handler.message import Message
+from claim_check.outbox.failed import FailedRows
 from claim_check.testing.faults import Crash, When
 from tests.support.fakes.outbox_table import FakeOutboxTable
 from tests.support.harness import Fakes
@@ -24,12 +26,14 @@ from tests.support.outbox_world import (
     REMAINING_SECONDS,
     OutboxWorld,
     place_order,
+    relay_settings,
     until,
 )
 
 CONTENT = b"x" * 1000
 COMMON = {"content": CONTENT, "content_type": "text/plain"}
 LONG_ENOUGH = REMAINING_SECONDS + 30
+DELAY = 2 * LONG_ENOUGH
 
 
 @dataclass(frozen=True)
@@ -55,6 +59,18 @@ def stage_two(world: OutboxWorld) -> None:
         world.stage(identity, group="g" if world.fifo else None, **COMMON)  # type: ignore[arg-type]  # fields of Event
 
 
+def delay_two(world: OutboxWorld) -> None:
+    """The same orders, both due at the same later time."""
+    for identity in ("o-1", "o-2"):
+        world.stage(identity, group="g" if world.fifo else None, deliver_at=world.after(DELAY), **COMMON)
+
+
+def due(world: OutboxWorld) -> None:
+    """Two delayed orders whose time has come."""
+    delay_two(world)
+    world.clock.advance(DELAY)
+
+
 def nothing(_: OutboxWorld) -> None:
     """Nothing happened before."""
 
@@ -76,7 +92,13 @@ def deliver(world: OutboxWorld) -> object:
 STEPS = [
     Step(f"{name}-{'fifo' if fifo else 'standard'}", fifo, prepare, act)
     for fifo in (False, True)
-    for name, prepare, act in (("stage", nothing, stage_two), ("relay", stage_two, deliver), ("sweep", late, sweep))
+    for name, prepare, act in (
+        ("stage", nothing, stage_two),
+        ("relay", stage_two, deliver),
+        ("sweep", late, sweep),
+        ("delay", nothing, delay_two),
+        ("release", due, sweep),
+    )
 ]
 
 
@@ -116,7 +138,7 @@ def test_crash_at_any_call_neither_loses_events_nor_sends_uncommitted_ones(step:
 
 
 def settle(world: OutboxWorld) -> None:
-    """Let stream and sweep do their work, in new processes, until nothing is pending."""
+    """Let stream and sweep do their work, in new processes, until nothing is waiting."""
 
     def step() -> None:
         world.clock.advance(LONG_ENOUGH)
@@ -124,7 +146,7 @@ def settle(world: OutboxWorld) -> None:
         world.sweep()
 
     step()
-    until(lambda: "PENDING" not in world.states(), step)
+    until(lambda: {"PENDING", "SCHEDULED"}.isdisjoint(world.states()), step)
 
 
 def again(world: OutboxWorld) -> None:
@@ -139,7 +161,82 @@ def again(world: OutboxWorld) -> None:
 def test_crash_scenarios_cover_every_kind_of_outbox_call() -> None:
     calls = {str(one.id).rpartition("-")[2] for one in boundaries()}  # type: ignore[attr-defined]
     wanted = {"put_if_absent", "commit", "rows", "lease_row", "lease_group", "send_batch", "settle_row", "settle_head"}
-    assert wanted | {"release_group", "open_rows"} <= calls
+    assert wanted | {"release_group", "open_rows", "due_rows", "replace_scheduled"} <= calls
+
+
+# --- Releasing delayed events ---------------------------------------------------------------------------------------
+
+DELAYED = [f"o-{number}" for number in range(11)]
+"""More than one transaction releases."""
+
+
+def with_due_events(fifo: bool) -> OutboxWorld:
+    """An outbox whose `DELAYED` events are due, and which has another that isn't."""
+    world = OutboxWorld(fifo=fifo)
+    group = "g" if fifo else None
+    world.stage("later", group=group, deliver_at=world.after(86_400))
+    for identity in DELAYED:
+        world.stage(identity, group=group, deliver_at=world.after(DELAY))
+    world.clock.advance(DELAY)
+    world.faults.clear()
+    return world
+
+
+def release_boundaries() -> Iterator[object]:
+    """The calls of a sweep, except for the repetitions that later rows add."""
+    for fifo in (False, True):
+        world = with_due_events(fifo)
+        world.sweep()
+        for call in dict.fromkeys(world.faults.calls):
+            for skip in range(min(2, world.faults.count(call))):
+                for when in ("before", "after"):
+                    yield pytest.param(
+                        fifo, call, skip, when, id=f"{'fifo' if fifo else 'standard'}-{when}-{call}-{skip}"
+                    )
+
+
+each_release_boundary = pytest.mark.parametrize("fifo, call, skip, when", list(release_boundaries()))
+
+
+def finish(world: OutboxWorld) -> list[str]:
+    """Sweep until every lease has expired, and return the events in the order in which they first arrived."""
+    world.faults.clear()
+    for _ in range(3):
+        world.clock.advance(LONG_ENOUGH)
+        world.sweep()
+    assert world.row("later").state == "SCHEDULED"
+    arrived = list(dict.fromkeys(world.sent()))
+    return arrived if world.fifo else sorted(arrived, key=DELAYED.index)
+
+
+@each_release_boundary
+def test_a_second_sweep_at_any_call_sends_each_delayed_event_once_and_in_order(fifo, call, skip, when) -> None:
+    world = with_due_events(fifo)
+    world.faults.on(call, world.sweep, when=when, skip=skip)
+    world.sweep()
+    assert finish(world) == DELAYED
+    assert len(world.sent()) == len(DELAYED)
+
+
+@each_release_boundary
+@pytest.mark.parametrize("times", [1, 6], ids=["retried", "given up"])
+def test_an_outage_at_any_call_neither_loses_nor_reorders_delayed_events(fifo, call, skip, when, times) -> None:
+    world = with_due_events(fifo)
+    world.faults.fail(call, Unavailable("no answer"), when=when, skip=skip, times=times)
+    with suppress(Unavailable):
+        world.sweep()
+    assert finish(world) == DELAYED
+
+
+@each_release_boundary
+def test_a_delayed_event_that_is_discarded_at_any_call_is_sent_only_if_that_failed(fifo, call, skip, when) -> None:
+    world = with_due_events(fifo)
+    operator = FailedRows(world.table, world.objects, relay_settings({}), runtime=world.runtime())
+    decided = []
+    world.faults.on(call, lambda: decided.append(operator.discard(world.key("o-1"))), when=when, skip=skip)
+    world.sweep()
+    (outcome,) = decided
+    assert finish(world) == [name for name in DELAYED if (name, outcome) != ("o-1", "discarded")]
 
 
 # --- In a consumer's transaction ------------------------------------------------------------------------------------

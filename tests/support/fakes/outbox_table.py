@@ -56,10 +56,17 @@ class FakeOutboxTable(OutboxItems):
         with self.faults.around("open_rows"), self._lock:
             found = [row for row in self.items.values() if row.state == state]
         found = [row for row in found if destinations is None or row.destination in destinations]
-        yield from sorted(found, key=lambda row: row.staged_at)
+        yield from sorted(found, key=lambda row: (row.due_at if state == "SCHEDULED" else 0, row.staged_at))
+
+    def due_rows(self, now: float, destinations=None) -> Iterator[OutboxRow]:
+        with self.faults.around("due_rows"), self._lock:
+            found = [row for row in self.items.values() if row.state == "SCHEDULED" and row.due_at <= now]
+        found = [row for row in found if destinations is None or row.destination in destinations]
+        yield from sorted(found, key=lambda row: (row.due_at, row.staged_at))
 
     def open_shards(self, destination: str) -> list[Iterator[OutboxRow]]:
-        return [chain(self.open_rows("PENDING", [destination]), self.open_rows("FAILED", [destination]))]
+        unsent = chain(self.open_rows("PENDING", [destination]), self.open_rows("FAILED", [destination]))
+        return [unsent, self.open_rows("SCHEDULED", [destination])]
 
     def changed_rows(self, *, after: float, tenants, on_skipped) -> Iterator[OutboxRow]:
         """Rows that were changed since a time, in one page."""
@@ -73,6 +80,12 @@ class FakeOutboxTable(OutboxItems):
 
     def delete(self, key: str) -> None:
         del self.items[key]
+
+    def replace_scheduled(self, stored: OutboxRow, row: OutboxRow) -> bool:
+        with self.faults.around("replace_scheduled"), self._lock:
+            if self.items.get(row.key) == stored:
+                self.items[row.key] = row
+            return self.items.get(row.key) == row
 
     def end_backoff(self, key: str, *, now: float) -> bool:
         with self.faults.around("end_backoff"), self._lock:
@@ -142,7 +155,7 @@ class FakeOutboxTable(OutboxItems):
         """Remove a group's first entry, whose row no longer needs to be sent."""
         with self.faults.around("drop_head"), self._lock:
             present, place = self.items.get(key), key.partition("#")[2]
-            if present is not None and present.state not in {"SENT", "DISCARDED"}:
+            if present is not None and present.state not in {"SENT", "DISCARDED", "SCHEDULED"}:
                 return False
             if not self._pop(place, group, owner):
                 return self._once(owner, group, place, "drop")
@@ -197,9 +210,9 @@ class FakeOutboxTable(OutboxItems):
                     continue
                 if self._is_row(write):
                     assert write.item is not None
-                    self.items[key] = outbox_row(write.item)
-                    if ":failed" not in write.values:
+                    if key not in self.items:
                         self.stream.append(key)
+                    self.items[key] = outbox_row(write.item)
                 elif write.table == OUTBOX:
                     if key not in self.groups:
                         self.stream.append(key)
@@ -213,8 +226,13 @@ class FakeOutboxTable(OutboxItems):
         return write.table == OUTBOX and not key.startswith(OUTBOX_GROUP_MARK)
 
     def _may_put(self, write: TableWrite) -> bool:
-        """Allow a new row if none exists, or the replacement of a row that is still failed."""
+        """Allow a new row if none exists, or the replacement of a row that is still failed or scheduled."""
         present = self.items.get(str(write.key[PARTITION_KEY]))
         if ":failed" in write.values:
             return present is not None and present.state == "FAILED"
+        if ":scheduled" in write.values:
+            return present is not None and (present.state, present.staged_at) == (
+                "SCHEDULED",
+                float(write.values[":at"]),
+            )
         return present is None

@@ -4,8 +4,8 @@ A new migration may only add tables, indexes, and columns that are nullable or h
 release keeps using the tables during a deployment. Each file must be idempotent, and must run inside a transaction.
 
 To add an index to an existing table, put it in a ``DO`` block in a separate file, as in ``0002.sql``. Before applying
-that file, `migrate` builds the index without blocking writes. Aurora DSQL doesn't get these indexes, so the library
-must work without them.
+that file, `migrate` builds the index without blocking writes. Aurora DSQL skips such a block, and runs the comments
+that start with ``Aurora DSQL:`` instead.
 """
 
 from __future__ import annotations
@@ -150,6 +150,7 @@ def _for_dsql(text: str) -> Iterator[str]:
 
     ``DO`` blocks are dropped, and partial indexes become full ones.
     """
-    for statement in re.sub(r"--.*", "", _BLOCK.sub("", text)).split(";"):
+    text = _BLOCK.sub("", text).replace("-- Aurora DSQL: ", "")
+    for statement in re.sub(r"--.*", "", text).split(";"):
         if statement.strip():
             yield _INDEX.sub(r"CREATE INDEX ASYNC \1", statement.strip()) + ";"
