@@ -12,7 +12,7 @@ from claim_check.consume.outcomes import Outcome, seconds_until
 from claim_check.inbox.rows import WAITED_TOO_OFTEN
 from claim_check.metrics import Metric
 from claim_check.spec.backoff import DEFAULT_BACKOFF, receive_count_for
-from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS, SQS_MAX_VISIBILITY_SECONDS
+from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS, SQS_MAX_VISIBILITY_SECONDS, SQS_MIN_RETENTION_SECONDS
 
 if TYPE_CHECKING:
     from claim_check.inbox import InboxRow
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 _FOR_AN_OUTAGE: Final = receive_count_for(DEFAULT_BACKOFF)
 _FOR_A_FIFO_QUEUE: Final = receive_count_for(DEFAULT_BACKOFF, attempts_ahead=DEFAULT_MAX_ATTEMPTS)
 _REMEMBERED_GROUPS: Final = 1000
-
-_SQS_MIN_RETENTION_SECONDS: Final = 60
 
 _REFRESH_SECONDS: Final = 30
 """How long one reading of the limits lasts. It's short, because an operator may raise a limit and then redrive."""
@@ -142,7 +140,7 @@ class WaitLimits:
         self, settings: ConsumerSettings, read_limits: Callable[[], QueueLimits | None], now: Callable[[], float]
     ) -> None:
         # The constructs require a retention that exceeds the visibility timeout.
-        self._least_retention = max(settings.visibility_seconds, _SQS_MIN_RETENTION_SECONDS)
+        self._least_retention = max(settings.visibility_seconds, SQS_MIN_RETENTION_SECONDS)
         self._limits = QueueLimits(receives=settings.max_receive_count or math.inf)
         self._read_limits = read_limits
         self._read_at = -math.inf

@@ -34,8 +34,9 @@ SQS_MAX_VISIBILITY_SECONDS: Final = 12 * 3600
 SQS_MAX_IN_FLIGHT: Final = 120_000
 """The maximum number of messages that have been received but not deleted, for a standard or FIFO queue."""
 
-SQS_MAX_RETENTION_SECONDS: Final = 14 * 86_400
+SQS_MIN_RETENTION_SECONDS: Final = 60
 
+SQS_MAX_RETENTION_SECONDS: Final = 14 * 86_400
 
 SQS_MAX_RECEIVE_COUNT: Final = 1000
 """The highest ``maxReceiveCount`` that a redrive policy allows."""
@@ -54,6 +55,9 @@ S3_MAX_OBJECT_BYTES: Final = S3_MAX_PARTS * S3_MAX_PART_BYTES
 
 LAMBDA_MAX_REQUEST_BYTES: Final = 6 * MIB
 """The maximum size of the request, and of the response, in a synchronous Lambda invocation."""
+
+LAMBDA_MAX_BATCH_SIZE: Final = 10_000
+"""The most messages from a standard queue in one invocation."""
 
 LAMBDA_MAX_CODE_BYTES: Final = 250 * MIB
 """The maximum unzipped size of a function's code, including its layers."""

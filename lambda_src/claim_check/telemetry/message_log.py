@@ -17,9 +17,6 @@ if TYPE_CHECKING:
     from claim_check.messages.envelope import Envelope
     from claim_check.telemetry import Level, Telemetry
 
-WAIT_NOTE: Final = "waiting: "
-"""The start of the log line for a handler that has asked to wait."""
-
 
 @dataclass(frozen=True, slots=True)
 class Reason:
@@ -119,7 +116,7 @@ class MessageLog:
     def uncounted_failure(self, reason: Reason) -> None:
         """Log a failure, and record it in the trace but not in the metrics."""
         if reason.is_wait:
-            self.note(WAIT_NOTE + reason.text)
+            self.note(f"waiting: {reason.text}")
             return
         if reason.code == WorkerStopped.code:
             self.note(reason.text)

@@ -18,13 +18,17 @@ START = 1_783_332_930.0
 
 
 class ManualClock:
-    """A clock whose `sleep` advances the time, records its duration in ``sleeps``, and returns immediately."""
+    """A clock whose `sleep` advances the time, records its duration in ``sleeps``, and returns immediately.
 
-    def __init__(self, now: float = START) -> None:
+    ``on_advance`` is called with the seconds each time that the clock has moved.
+    """
+
+    def __init__(self, now: float = START, *, on_advance: Callable[[float], object] | None = None) -> None:
+        self._on_advance = on_advance
         self.sleeps: list[float] = []
         self._now = now
         self._monotonic = 1000.0
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
 
     def now(self) -> float:
         with self._lock:
@@ -43,6 +47,8 @@ class ManualClock:
         with self._lock:
             self._now += seconds
             self._monotonic += seconds
+            if self._on_advance is not None and seconds:
+                self._on_advance(seconds)
 
     def runtime(
         self,

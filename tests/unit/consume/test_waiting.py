@@ -239,15 +239,18 @@ def test_an_ingest_can_wait(capsys):
     assert (result.attempts, result.dead_lettered, capsys.readouterr().err) == (8, None, "")
 
 
-@pytest.mark.parametrize("group_id", [None, "g"])
-def test_a_handler_that_waits_forever_ends_the_test_run(group_id, monkeypatch):
-    monkeypatch.setattr("claim_check.testing.world.SQS_MAX_RECEIVE_COUNT", 20)
+def test_an_ingest_that_waits_forever_ends_the_test_run():
+    result = run_ingest(lambda *_: Mock(side_effect=wait())(), lambda *_: None, ("a.txt", b"a"))
+    assert (result.attempts, result.dead_letters) == (57, {"a.txt": "Waiting"})
 
+
+@pytest.mark.parametrize("group_id", [None, "g"])
+def test_a_handler_that_waits_forever_ends_the_test_run(group_id):
     def handle(message, tx):
         if message.message_id == "a":
             raise ExceptionGroup("", [wait()])
         documents(message, tx)
 
     events = [Event("Job", tenant_id="t", payload=b"", message_id=name, group_id=group_id) for name in "ab"]
-    result = run_batch(handle, events)
+    result = run_batch(handle, events, max_receive_count=20)
     assert (result.dead_letters, result.attempts, len(result.writes)) == ({"a": "Waiting"}, 21, 1)
