@@ -80,7 +80,7 @@ def _refusal(error: Exception, decoder: Decoder) -> PermanentError:
     reason = reason_of(error, decoder)
     refusal = InvalidEnvelope(f"decode: {reason.text}")
     if isinstance(error, PermanentError):
-        vars(refusal)["code"] = reason.code
+        refusal.code = reason.code  # type: ignore[misc]  # only for this instance
     return refusal
 
 

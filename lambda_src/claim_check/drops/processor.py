@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading
 from claim_check.drops.notifications import files_in
+from claim_check.messages.dropped_files import is_compared_file
 from claim_check.messages.payload_kinds import ComparedClaim
 
 if TYPE_CHECKING:
@@ -45,14 +46,11 @@ class DropProcessor:
         on_lease: Callable[[HeldLease], object] | None = None,
     ) -> Outcome:
         def process(file: Reading[Envelope]) -> Outcome:
-            event = file.content
-            if event is not None and file.error is None and isinstance(event.payload, ComparedClaim):
-                judged = self._uploads.judge(file, event)
-                if isinstance(judged, Outcome):
-                    return judged
-                file = judged
+            judged = self._judged(file)
+            if isinstance(judged, Outcome):
+                return judged
             return self._events.process(
-                file, deadline=deadline, lease_seconds=lease_seconds, alone=alone, on_lease=on_lease
+                judged, deadline=deadline, lease_seconds=lease_seconds, alone=alone, on_lease=on_lease
             )
 
         if reading.content is not None or reading.error is not None:
@@ -65,6 +63,21 @@ class DropProcessor:
             if outcome.name is not None:
                 self._telemetry.count(outcome.name)
         return _combined(outcomes)
+
+    def _judged(self, file: Reading[Envelope]) -> Reading[Envelope] | Outcome:
+        """Apply ``once_per``: compare a file with earlier uploads, and keep its inbox row for later ones."""
+        if file.content is not None and file.error is None and isinstance(file.content.payload, ComparedClaim):
+            judged = self._uploads.judge(file, file.content)
+            if isinstance(judged, Outcome):
+                return judged
+            file = judged
+        if file.content is None or file.error is not None:
+            return file
+        return replace(
+            file,
+            row_expires=not is_compared_file(file.delivery, file.content, self._uploads.locations),
+            is_conflict_ruled_out=isinstance(file.content.payload, ComparedClaim),
+        )
 
 
 def _parts(delivery: Delivery) -> Iterator[Delivery]:

@@ -159,7 +159,7 @@ class RepeatedUploads:
         runtime: Runtime,
     ) -> None:
         self._consumer = settings.consumer
-        self._locations = settings.load_from
+        self.locations = settings.load_from
         self._retry_for_seconds = settings.retry_for_seconds
         self._inbox = inbox
         self._objects = objects
@@ -294,13 +294,13 @@ class RepeatedUploads:
     def _event_of(self, place: PinnedClaim, current: StoredObject) -> Envelope:
         claim = claim_of_stored(place.bucket, place.key, current)
         now = datetime.fromtimestamp(self._runtime.now(), UTC)
-        return event_of(claim, self._locations, dropped_at=current.last_modified, published_at=now)
+        return event_of(claim, self.locations, dropped_at=current.last_modified, published_at=now)
 
     def _look_up(self, event: Envelope) -> KnownFile:
         return look_up(self._inbox, self._consumer, event)
 
     def _is_by_name(self, file: KnownFile) -> bool:
-        return location_of(file.claim, self._locations).once_per == "name"
+        return location_of(file.claim, self.locations).once_per == "name"
 
     def _wait_until(self, moment: float) -> None:
         if moment > self._runtime.now():

@@ -70,7 +70,7 @@ class CallLoop:
     def of_handler(self, call: Callable[[], _Result], permit: Permit) -> _Result:
         """Run ``call``, which opens the payload, calls the handler, and commits, until a repeat wouldn't help."""
         telemetry = self.runtime.telemetry
-        permit.paths.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
+        permit.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
         try:
             with self._deadline.excusing_timeout(self._excuse):
                 result = self._call_until_done(call, permit)

@@ -24,7 +24,7 @@ from claim_check.errors import (
     RetryLater,
     UnsupportedVersion,
 )
-from claim_check.handler.message import Message
+from claim_check.handler.message import Message, envelope_of
 from claim_check.handler.signatures import FITTED, fit_of, hides_model, is_our_wrapper
 from claim_check.handler.unit_of_work import find_unit
 from claim_check.messages.envelope import Envelope
@@ -216,8 +216,8 @@ def _inside_decorator(handler: object) -> object:
 def _comparisons_for(arguments: tuple[object, ...]) -> _Comparisons | None:
     current = _comparisons.get()
     for argument in arguments:
-        if type(argument) is Message and argument._log is not None:  # noqa: SLF001 - only the consumer sets it
-            envelope = argument._envelope  # noqa: SLF001 - private to hide it from handlers
+        if type(argument) is Message:
+            envelope = envelope_of(argument)
             if current is None or current.envelope is not envelope:
                 return _Comparisons(envelope, [])
     return current

@@ -423,6 +423,16 @@ class Message:
         return self._stream
 
 
+def envelope_of(message: Message) -> Envelope:
+    """Return the envelope as it was received, even if ``message.payload`` withholds its body."""
+    return message._envelope  # noqa: SLF001 - same module
+
+
+def log_of(message: Message) -> MessageLog:
+    """Return the consumer's own log of a message."""
+    return message._log  # noqa: SLF001 - same module
+
+
 class WithheldInline(Inline):
     """An inline payload's type, size, and checksum without its body, for a handler with ``payload_access="none"``."""
 

@@ -75,8 +75,11 @@ class Room:
     concurrency = 1
     unshared_memory = 0
     """The bytes that a payload can reserve without keeping any other message waiting."""
-    paths = Paths()
     downloads: DownloadNote | None = None
+
+    @property
+    def paths(self) -> Paths:
+        return Paths()
 
     def check(self, need: Amount, *, is_minimum: bool = False) -> None:
         """Raise `PayloadTooLarge` if ``need`` exceeds the consumer's total budget of memory or temporary storage.

@@ -60,15 +60,13 @@ _users: Final = PerProcess(_Users)
 
 
 class ReservedPaths(Paths):
-    """One message's locks on paths. Messages read each other's fields under `_Users.changed`.
+    """One message's locks on paths. Messages read each other's fields under `_Users.changed`."""
 
-    Attributes:
-        log: Logs a line about the message, given a level and a string.
-    """
-
-    def __init__(self, turn: Turn, *, longest_wait: Callable[[], float], is_alone: bool = False) -> None:
+    def __init__(
+        self, turn: Turn, log: Callable[..., None], *, longest_wait: Callable[[], float], is_alone: bool = False
+    ) -> None:
         """With ``is_alone``, the concurrency is 1, so the consumer has already waited for any overdue handler."""
-        self.log: Callable[..., None] = lambda *_: None
+        self._log = log
         self._turn = turn
         self._deadline = turn.deadline
         self._longest_wait = longest_wait
@@ -109,7 +107,7 @@ class ReservedPaths(Paths):
                 is_first_wait = not users.has_warned
                 users.has_warned = True
             if is_first_wait:
-                self.log("warning", _WAITING)
+                self._log("warning", _WAITING)
             before_waiting()
             with blocking_call():
                 if not self._wait(names, in_handler=True):
@@ -246,7 +244,7 @@ class ReservedPaths(Paths):
                 blocker._held = set()
             self._held |= self._wanted
             self._taken_at = monotonic()
-        self.log("error", _TAKEN_OVER)
+        self._log("error", _TAKEN_OVER)
         return True
 
     def _release(self) -> None:

@@ -23,13 +23,13 @@ from claim_check.payloads.download_note import DownloadNote, delete_leftovers
 from claim_check.payloads.room import Amount, Room, StartOver
 from claim_check.runtime import PerProcess, blocking_call
 from claim_check.sharing import allocator
-from claim_check.sharing.paths import ReservedPaths
 from claim_check.sharing.turns import Line, TryLock, Turn
 from claim_check.spec.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYTES, MIB
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
     from claim_check.settings import ConsumerSettings, IngestSettings
+    from claim_check.sharing.paths import ReservedPaths
 
 current_permit: Final[ContextVar[Permit]] = ContextVar("current_permit")
 """The permit of the message that's being handled."""
@@ -118,10 +118,25 @@ class Permits:
         finally:
             current_permit.reset(token)
             permit.downloads.clear()
-            permit.paths.close()
             with self._changed:
                 permit.has_ended = True
+            if permit.reserved_paths is not None:
+                permit.reserved_paths.close()
             self.release(permit)
+
+    def paths_of(self, permit: Permit) -> ReservedPaths:
+        """Return a message's locks on paths, which are created for its first download."""
+        from claim_check.sharing.paths import ReservedPaths  # shortens the cold start of other handlers
+
+        with self._changed:
+            if permit.reserved_paths is None:
+                longest_wait = partial(_longest_wait, permit.deadline)
+                permit.reserved_paths = ReservedPaths(
+                    permit.turn, permit.log, longest_wait=longest_wait, is_alone=permit.concurrency == 1
+                )
+                if permit.has_ended:  # this thread has outlived its handler
+                    permit.reserved_paths.close()
+            return permit.reserved_paths
 
     def need(self, content_length: int) -> Amount:
         """Return the memory or disk space to reserve before calling the handler."""
@@ -217,7 +232,8 @@ class Permit(Room):
         spool_first: Whether to copy the payload to a temporary file before calling the handler.
         may_batch: Whether the message's items can share a call of a `batched` function with those of others.
         turn: The message's place in `Permits.line`.
-        paths: The paths that the message has downloaded its payload to.
+        log: Logs a line about the message, given a level and a string.
+        reserved_paths: The paths that the message has downloaded its payload to, or None before its first download.
         downloads: Which of those files to delete if the process dies.
         reusable_memory: How many bytes of freed buffers the process may keep for its next message.
     """
@@ -230,9 +246,8 @@ class Permit(Room):
         self.spool_first = False
         self.may_batch = False
         self.turn = Turn(permits.line.get(), deadline)
-        self.paths: ReservedPaths = ReservedPaths(
-            self.turn, longest_wait=partial(_longest_wait, deadline), is_alone=self.concurrency == 1
-        )
+        self.log: Callable[..., None] = lambda *_: None
+        self.reserved_paths: ReservedPaths | None = None
         self.downloads: DownloadNote = DownloadNote()
         is_reused = permits.settings.one_message and content_length <= _REUSED_PAYLOAD_BYTES
         self.reusable_memory = _REUSED_COPIES * content_length if is_reused else 0
@@ -240,6 +255,10 @@ class Permit(Room):
         self._least = advance
         self._wanted = advance
         self._in_use = False
+
+    @property
+    def paths(self) -> ReservedPaths:
+        return self._permits.paths_of(self)
 
     def check(self, need: Amount, *, is_minimum: bool = False) -> None:
         """Raise `PayloadTooLarge` if ``need`` exceeds the memory or disk budget.
@@ -283,7 +302,8 @@ class Permit(Room):
     def start_over(self) -> None:
         """Release this message's space and paths, then wait to reserve as much as its handler needed at peak."""
         self._permits.release(self)
-        self.paths.start_over()
+        if self.reserved_paths is not None:
+            self.reserved_paths.start_over()
         self._least = self._wanted
         self._wait_for(self._wanted)
         self._in_use = True
