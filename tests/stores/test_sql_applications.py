@@ -694,6 +694,35 @@ def test_asynchronous_transactions_and_savepoints_are_rolled_back(any_world, add
 
 
 @pytest.mark.parametrize("kind", ASYNCHRONOUS)
+def test_an_asynchronous_transaction_can_delay_an_event(any_world, address, kind):
+    outbox = any_world.outbox()
+
+    async def main():
+        async with connected(kind, address) as (tx, _):
+            with pytest.raises(InvalidEvent, match="max_delay"):
+                await outbox.stage_async(large("o-1"), tx, deliver_at=any_world.after(10**8))
+            await outbox.stage_async(large("o-1"), tx, deliver_at=any_world.after(60))
+            await tx.commit()
+
+    asyncio.run(main())
+    assert_delayed(any_world)
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2"])
+def test_a_session_can_delay_an_event(any_world, address, driver):
+    engine = sa.create_engine(f"postgresql+{driver}://", connect_args=address, poolclass=sa.NullPool)
+    with Session(engine) as session, session.begin():
+        any_world.outbox().stage(large("o-1"), session, deliver_at=any_world.after(60))
+    assert_delayed(any_world)
+
+
+def assert_delayed(world):
+    assert relayed(world) == []
+    world.clock.advance(60)
+    assert relayed(world) == ["o-1"]
+
+
+@pytest.mark.parametrize("kind", ASYNCHRONOUS)
 def test_an_event_that_the_database_rejects_is_logged(world, address, kind):
     read_only = "SET TRANSACTION READ ONLY"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Collection, Mapping
 from dataclasses import replace
@@ -36,7 +37,7 @@ class Delays:
         if due_at - now > self._max_seconds:
             raise InvalidEvent(
                 "deliver_at",
-                f"is {due_at - now:.0f} s from now",
+                f"is {math.ceil(due_at - now)} s from now",
                 limit=f"up to the outbox's max_delay = {self._max_seconds:.0f} s from now",
                 fix="pass a longer max_delay to the Outbox construct, which then keeps payloads for that much longer, "
                 "and deploy",

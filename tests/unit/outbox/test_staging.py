@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import json
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from datetime import UTC, date, datetime, timedelta, timezone
 from enum import Enum
 from pathlib import Path
 from typing import Any
@@ -32,12 +33,13 @@ from claim_check.errors import (
 from claim_check.handler.unit_of_work import unit_of
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim, Inline
+from claim_check.outbox.delays import Delays
 from claim_check.outbox.staging import Outbox
 from claim_check.runtime import Deadline
 from claim_check.spec import object_keys, tables
 from claim_check.testing import InMemoryOutbox, run
 from claim_check.testing.clock import ManualClock
-from tests.support.harness import Fakes
+from tests.support.harness import CONSUMER, Fakes
 from tests.support.outbox_world import (
     BUCKET,
     DESTINATION,
@@ -487,3 +489,83 @@ def test_in_postgresql_new_events_inherit_the_id_and_old_ones_stay_duplicates(da
     for event_type, correlation_id in (("Old", None), ("Old", "order-1"), ("New", "order-2")):
         assert run(handle, event_type=event_type, correlation_id=correlation_id, database=url).dead_letters == {}
     assert [event.correlation_id for event in outbox.staged] == [None, None, "order-2", "order-2"]
+
+
+# --- Delays -----------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "deliver_at",
+    [datetime(2026, 7, 7), date(2026, 7, 7), timedelta(hours=1), 1_783_336_530, "2026-07-07T00:00:00Z"],  # noqa: DTZ001 - the mistake
+    ids=lambda value: type(value).__name__,
+)
+def test_deliver_at_must_be_a_time_with_a_zone(world: OutboxWorld, deliver_at) -> None:
+    with pytest.raises(InvalidEvent, match="not a timezone-aware datetime") as raised:
+        world.stage("o-1", deliver_at=deliver_at, content_type="application/pdf")
+    assert (raised.value.field, world.faults.calls) == ("deliver_at", [])
+
+
+@pytest.mark.parametrize("max_delay", [0, 3600])
+def test_a_delay_beyond_max_delay_is_rejected_before_the_upload(world: OutboxWorld, max_delay) -> None:
+    world.delays = Delays(max_delay)
+    with pytest.raises(InvalidEvent, match=f"is {max_delay + 1} s from now.* max_delay = {max_delay} s") as raised:
+        world.stage("o-1", deliver_at=world.after(max_delay + 0.2), content_type="application/pdf")
+    assert (raised.value.field, world.faults.calls) == ("deliver_at", [])
+    world.stage("o-1", deliver_at=world.after(max_delay).astimezone(timezone(timedelta(hours=-7))))
+    assert world.row("o-1").due_at == world.clock.now() + max_delay
+
+
+def reminding(consumer, *, own_transaction=False, is_delayed=True, **identity):
+    """Deliver ``o-1`` to a handler that stages an event for ``consumer``, and return the errors that it got."""
+    source = Fakes()
+    world = OutboxWorld(clock=source.clock)
+    world.delays = Delays(60, {DESTINATION: ("another", consumer)})
+    outbox = world.outbox()
+    reminder = Event.json({}, event_type="PaymentDue", **{"tenant_id": TENANT} | identity)
+    errors = []
+
+    def handle(_, tx):
+        try:
+            with outbox.transaction() if own_transaction else nullcontext(tx) as joined:
+                outbox.stage(reminder, joined, deliver_at=world.after(60) if is_delayed else None)
+        except InvalidEvent as error:
+            errors.append(error.field)
+        else:
+            errors.append(None)
+
+    source.send(source.envelope(b"an order", identity="o-1"))
+    source.deliver(source.consumer(handle))
+    return errors
+
+
+@pytest.mark.parametrize("own_transaction", [False, True])
+@pytest.mark.parametrize("field", ["message_id", "idempotency_key"])
+def test_a_handler_cannot_delay_an_event_to_itself_under_its_messages_key(field, own_transaction) -> None:
+    assert reminding(CONSUMER, own_transaction=own_transaction, **{field: "o-1"}) == [field]
+
+
+@pytest.mark.parametrize(
+    "consumer, arguments",
+    [
+        (CONSUMER, {"message_id": "due-o-1"}),
+        (CONSUMER, {"message_id": "o-1", "idempotency_key": "due-o-1"}),
+        (CONSUMER, {"message_id": "o-1", "tenant_id": "t-2"}),
+        (CONSUMER, {"message_id": "o-1", "is_delayed": False}),
+        (CONSUMER, {}),
+        ("next-step", {"message_id": "o-1"}),
+    ],
+)
+def test_an_event_that_gets_its_own_inbox_row_or_is_not_delayed_is_accepted(consumer, arguments) -> None:
+    assert reminding(consumer, **arguments) == [None]
+
+
+def test_the_in_memory_outbox_limits_delays_only_if_it_is_given_max_delay() -> None:
+    def remind(outbox, days):
+        with outbox.transaction() as tx:
+            outbox.stage(event_of(None), tx, deliver_at=datetime.now(UTC) + timedelta(days=days))
+        return len(outbox.staged)
+
+    limited = InMemoryOutbox(max_delay=timedelta(days=30))
+    assert (remind(InMemoryOutbox(), 400), remind(limited, 30)) == (1, 1)
+    with pytest.raises(InvalidEvent, match="max_delay = 2592000 s"):
+        remind(limited, 31)
