@@ -13,10 +13,10 @@ from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
 from claim_check.messages.event import (
+    AcceptedEvent,
     Event,
     file_has_changed,
     has_encoded_json,
-    published_domain_ref,
     require_own_content,
     take_kept_id,
 )
@@ -33,7 +33,12 @@ from claim_check.runtime import Runtime, published_to
 from claim_check.settings import InlineMode, WireFormat
 from claim_check.spec import object_keys
 from claim_check.spec.limits import KIB, SQS_MAX_ATTRIBUTES
-from claim_check.spec.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, ATTRIBUTE_TRACEPARENT
+from claim_check.spec.wire_format import (
+    ATTRIBUTE_EVENT_TYPE,
+    ATTRIBUTE_TENANT_ID,
+    ATTRIBUTE_TRACEPARENT,
+    ordinary_domain_ref,
+)
 from claim_check.telemetry import span, trace_context
 
 SMALL_BYTES: Final = 16 * KIB
@@ -237,7 +242,7 @@ class Preparation:
             tenant_id=event.tenant_id,
             correlation_id=event.correlation_id,
             idempotency_key=draft.idempotency_key,
-            domain_ref=published_domain_ref(event),
+            domain_ref=_domain_ref_of(event),
             payload=payload,
         )
         marks: dict[str, MessageAttribute] = {}
@@ -312,3 +317,9 @@ def _is_as_yielded(payload: Readable, source: PayloadSource) -> bool:
     if isinstance(payload, WatchedFile):
         return source.content_length == payload.length  # opening the source has verified these bytes
     return isinstance(payload, Section)
+
+
+def _domain_ref_of(event: Event) -> dict[str, str | int]:
+    if isinstance(event, AcceptedEvent):
+        return dict(event.domain_ref)
+    return ordinary_domain_ref(event.message_id, event.idempotency_key, event.domain_ref)

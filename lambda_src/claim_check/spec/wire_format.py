@@ -109,3 +109,11 @@ def is_webhook_delivery(message_id: str | None, idempotency_key: str | None, dom
     if ENDPOINT not in domain_ref or message_id is None or isinstance(domain_ref, OrdinaryDomainRef):
         return False
     return idempotency_key in {None, message_id} and _DELIVERY_ID.fullmatch(message_id) is not None
+
+
+def ordinary_domain_ref(
+    message_id: str | None, idempotency_key: str | None, domain_ref: Mapping[str, str | int]
+) -> dict[str, str | int]:
+    """Copy a publisher's ``domain_ref`` for its envelope, so that the event can't pass for a webhook delivery."""
+    looks_like_delivery = is_webhook_delivery(message_id, idempotency_key, domain_ref)
+    return OrdinaryDomainRef(domain_ref) if looks_like_delivery else dict(domain_ref)

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from claim_check.foreign.extended_client import parsed
-from claim_check.messages.event import Event, is_content_type
+from claim_check.messages.event import AcceptedEvent, Event, is_content_type
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.source import is_json_type
 from claim_check.spec.wire_format import ENDPOINT, STORED, is_webhook_delivery
@@ -39,13 +39,6 @@ class WebhookMessage:
     endpoint_id: str
     payload: Inline | Claim
     domain_ref: Mapping[str, str | int]
-
-
-class _AcceptedEvent(Event):
-    """An event that a consumer has already accepted. It can have values that `Event` rejects, such as 64-bit IDs."""
-
-    def __post_init__(self) -> None:
-        """Skip `Event`'s validation."""
 
 
 def delivery_id(idempotency_key: str, endpoint_id: str) -> str:
@@ -73,7 +66,7 @@ def make_deliveries(message: Message, payload: Inline | Claim, endpoint_ids: lis
         content = payload.content
     content_type = _content_type(payload)
     return [
-        _AcceptedEvent(
+        AcceptedEvent(
             message.event_type,
             event_version=message.event_version,
             tenant_id=message.tenant_id,

@@ -10,7 +10,7 @@ import pytest
 from claim_check import testing
 from claim_check.errors import ErrorCode, PublishError
 from claim_check.messages.envelope_codec import decode
-from claim_check.messages.event import Event
+from claim_check.messages.event import AcceptedEvent, Event
 from claim_check.messages.payload_kinds import Claim
 from claim_check.publish.invocation import to_event
 from claim_check.settings import ForeignMessages
@@ -238,14 +238,14 @@ def test_a_malformed_content_type_does_not_stop_the_delivery(one_endpoint):
 
 
 def test_a_delivery_that_was_queued_as_json_is_still_a_duplicate(one_endpoint):
-    queued = Event(
+    queued = AcceptedEvent(
         EVENT_TYPE,
         tenant_id=TENANT,
         message_id=delivery_id("erp#1", "e-0"),
         payload=b"a,b",
         content_type="application/json",
+        domain_ref={ENDPOINT: "e-0"},
     )
-    object.__setattr__(queued, "domain_ref", {ENDPOINT: "e-0"})  # only the handler can set this key
     one_endpoint.handler.producer.publish(queued)
     deliver(one_endpoint, "text/csv", b"a,b")
     assert [row.state for row in one_endpoint.world.table.rows.values()] == ["COMPLETED"] * 2
