@@ -47,7 +47,7 @@ IDLE_METRICS: Final = {
     "claim_check.handlers.outbox_sweep": 3,
     "claim_check.handlers.reconciler": 9,
 }
-"""How many metrics a scheduled function emits if it finds no work. `tests/integration/test_idle_metrics.py` counts."""
+"""How many metrics a scheduled function emits if it finds no work. `tests/integration/test_plan.py` counts."""
 
 DELETION_METRICS: Final = 2
 """Extra metrics that a reconciler emits if it deletes completed payloads."""

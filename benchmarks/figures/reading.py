@@ -38,7 +38,7 @@ MEGABYTES: Final = {"json": 20, "read": 100, "text": 25, "parse": 10}
 def measure(stand: Stand) -> Iterator[Figure]:
     """Measure the CPU time of iterating over a payload's lines, and the peak memory for a batch of large payloads.
 
-    Memory is measured for ``message.parse()``. tests/integration/test_memory_cap.py covers the other ways to read.
+    Memory is measured for ``message.parse()``. tests/integration/test_resource_use.py covers the other ways to read.
     """
     stand.say("reading lines")
     ratio = child.run(f"{__name__}:lines", environment=stand.bare_environment())

@@ -1,8 +1,13 @@
 """The example app is as the manual describes it. The template tests leave these facts open, for those who change it."""
 
-import json
-from pathlib import Path
+from __future__ import annotations
 
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
 from aws_cdk.assertions import Template
 
 from claim_check_examples import documents
@@ -12,7 +17,7 @@ from stacks.examples.documents_stack import DocumentsStack
 from stacks.settings import Settings
 from tests.releases.resources import stateful_resources
 from tests.support.pages import DOCS
-from tests.support.templates import call_app, new_app
+from tests.support.templates import PROJECT, call_app, new_app
 
 
 def test_the_app_has_the_plain_stack_and_six_examples(development: Path) -> None:
@@ -57,3 +62,42 @@ def test_replacing_documents_with_the_plain_stack_removes_only_the_extras():
     kept = {name: one for name, one in stateful_resources(documents).items() if not name.startswith(extras)}
     assert stateful_resources(plain) == kept
     assert plain["Outputs"].keys() == {name for name in documents["Outputs"] if not name.startswith(extras)}
+
+
+# --- Evidence ---------------------------------------------------------------------------------------------------------
+# What the evidence example's docstring says. `tests/integration/test_enforced_roles.py` runs the example.
+
+
+def of_evidence(development: Path, kind: str, name: str) -> list[Any]:
+    """Properties of the resources of a kind whose logical id begins with a name."""
+    template = json.loads((development / "Evidence.template.json").read_text())
+    found = template["Resources"].items()
+    return [one["Properties"] for key, one in found if one["Type"] == kind and key.startswith(name)]
+
+
+def test_indexer_can_read_only_extracted_text(development: Path) -> None:
+    (policy,) = of_evidence(development, "AWS::IAM::Policy", "indexPayloadRole")
+    statements = policy["PolicyDocument"]["Statement"]
+    (read,) = (one for one in statements if "s3:GetObject" in one["Action"])
+    assert "/payloads/tenants/*/TextExtracted/*" in json.dumps(read["Resource"])
+    assert "EvidenceFiled" not in json.dumps(statements)
+
+
+@pytest.mark.parametrize("name", ["register", "scan", "index", "extracttext"])
+def test_no_function_role_can_read_the_evidence_files(development: Path, name: str) -> None:
+    (policy,) = of_evidence(development, "AWS::IAM::Policy", f"{name}Consumer")
+    readable = [one["Resource"] for one in policy["PolicyDocument"]["Statement"] if "s3:GetObject" in one["Action"]]
+    assert set(re.findall(r'/payloads/[^"]*', json.dumps(readable))) <= {"/payloads/tenants/*/TextExtracted/*"}
+
+
+@pytest.mark.parametrize("name", ["register", "scan", "index", "extracttext"])
+def test_each_handler_has_the_default_memory_and_storage(development, name):
+    (function,) = of_evidence(development, "AWS::Lambda::Function", f"{name}Consumer")
+    assert (function["MemorySize"], function.get("EphemeralStorage", {"Size": 512})) == (512, {"Size": 512})
+
+
+def test_documented_retention_matches_the_lifecycle_rule(development: Path) -> None:
+    (bucket,) = of_evidence(development, "AWS::S3::Bucket", "Payloads")
+    days = max(one.get("ExpirationInDays", 0) for one in bucket["LifecycleConfiguration"]["Rules"])
+    source = (PROJECT / "stacks" / "examples" / "evidence_stack.py").read_text(encoding="utf-8")
+    assert re.findall(r"that is (\d+) days", source) == [str(days)]

@@ -16,7 +16,7 @@ from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.cli.init import PROJECT
 from tests.support.examples import load
 from tests.support.pages import DOCS, ROOT, prose
-from tests.support.templates import HANDLER, PACKAGE, resources, unbundled_stack
+from tests.support.templates import HANDLER, PACKAGE, findings, make_stack, resources, unbundled_stack
 
 APP_WITH_A_STAGE = """
 import aws_cdk as cdk
@@ -93,3 +93,16 @@ def test_a_small_load_examples_test_fails_if_the_rest_of_a_batch_is_dropped(name
     (test,) = [function for key, function in vars(example).items() if key.startswith("test_")]
     with pytest.raises(AssertionError):
         test()
+
+
+# --- Testing a stack --------------------------------------------------------------------------------------------------
+# The page on testing a stack. Its included examples run in `test_examples.py` and `tests/integration/installs`.
+
+
+def test_the_documented_example_suppresses_the_cdk_nag_finding_about_s3_access_logs() -> None:
+    stack = make_stack()
+    pipeline = ClaimCheckPipeline(stack, "Pipeline")
+    Template.from_stack(stack)
+    assert [rule for rule, _ in findings(stack)] == ["AwsSolutions-S1"]
+    load("quickstart/accept_finding.py").accept_missing_access_logs(pipeline)
+    assert findings(stack) == []

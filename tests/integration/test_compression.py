@@ -6,11 +6,12 @@ import json
 import os
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 import urllib3
 
-from claim_check import Event
+from claim_check import Event, Producer
 from claim_check.aws import s3, wiring
 from claim_check.payloads import PayloadStore
 from claim_check.payloads.ranges import ReadAhead
@@ -18,11 +19,11 @@ from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings, ProducerSettings, ReconcilerSettings, WebhookSettings
 from claim_check.spec.limits import MIB
 from claim_check.testing import run_exported
+from demo.waiting import wait_until
 from tests.support.compressed_pipeline import CONTENT, WITHOUT_WAITING, CompressedPipeline
-from tests.support.deployed import command_environment, run_command
+from tests.support.deployed import command_environment, deploy, run_command
+from tests.support.projects import SHARED_BUILDS, synthesize_project
 from tests.support.tables import create_table
-
-pytestmark = pytest.mark.integration
 
 
 @pytest.fixture
@@ -41,6 +42,7 @@ def dead_letter(pipeline):
     return claim, message["MessageId"]
 
 
+@pytest.mark.integration
 def test_republishing_without_compression_is_a_duplicate(pipeline):
     claim = pipeline.publish()
     assert pipeline.publish(CLAIM_CHECK_COMPRESSION="") == claim
@@ -50,6 +52,7 @@ def test_republishing_without_compression_is_a_duplicate(pipeline):
     assert size < len(CONTENT) / 5
 
 
+@pytest.mark.integration
 def test_a_large_file_is_written_in_parts_and_read_in_ranges(pipeline, tmp_path, monkeypatch):
     path = tmp_path / "large"
     path.write_bytes(os.urandom(9 * MIB).hex().encode())
@@ -70,6 +73,7 @@ def test_a_large_file_is_written_in_parts_and_read_in_ranges(pipeline, tmp_path,
     assert any(ranges)
 
 
+@pytest.mark.integration
 def test_send_command_and_outbox_compress_payloads(pipeline, tmp_path):
     (tmp_path / "rows.json").write_bytes(CONTENT)
     pipeline.command("send", str(tmp_path / "rows.json"), "--tenant", "acme", "--type", "Placed")
@@ -86,6 +90,7 @@ def test_send_command_and_outbox_compress_payloads(pipeline, tmp_path):
     assert pipeline.read_next() == [CONTENT]
 
 
+@pytest.mark.integration
 def test_webhook_link_returns_the_original_content_to_an_http_client(pipeline):
     claim = pipeline.publish()
     queue = ProducerSettings.from_environment(pipeline.variables)
@@ -96,6 +101,7 @@ def test_webhook_link_returns_the_original_content_to_an_http_client(pipeline):
     assert hashlib.sha256(response.data).hexdigest() == claim.sha256
 
 
+@pytest.mark.integration
 def test_a_dead_lettered_message_is_shown_exported_redriven_and_rerun(pipeline, tmp_path):
     _, message_id = dead_letter(pipeline)
     assert '"compression": "gzip"' in pipeline.command("dlq", "show", message_id, "--json")
@@ -113,6 +119,7 @@ def test_a_dead_lettered_message_is_shown_exported_redriven_and_rerun(pipeline, 
     assert seen[1:] == [("gzip", CONTENT)]
 
 
+@pytest.mark.integration
 def test_redrive_detects_an_overwritten_compressed_object(pipeline):
     claim, _ = dead_letter(pipeline)
     place = {"Bucket": claim.bucket, "Key": claim.key}
@@ -123,6 +130,7 @@ def test_redrive_detects_an_overwritten_compressed_object(pipeline):
     assert "ChecksumMismatch" in run_command(pipeline.aws, "dlq", "redrive", "--json", **pipeline.variables).stdout
 
 
+@pytest.mark.integration
 def test_reconcile_and_erase_find_a_compressed_object(pipeline):
     pipeline.publish()
     assert pipeline.read_next() == [CONTENT]
@@ -139,3 +147,41 @@ def test_reconcile_and_erase_find_a_compressed_object(pipeline):
     assert (report.counts["completed"], [report.counts["completed_bytes"]]) == (1, pipeline.stored())
     assert json.loads(pipeline.command("erase", "--tenant", "acme", "--id", "doc-1", "--go", "--json"))["deleted"]
     assert pipeline.stored() == []
+
+
+# --- Compiled packages ------------------------------------------------------------------------------------------------
+# A new project's function can use the library's compiled dependencies on the emulator, with no lock of its own.
+
+
+HANDLER = """
+import hashlib, os
+
+import anycrc.crc, isal.isal_zlib
+from claim_check import Table
+
+
+def handle(message, tx):
+    sha256 = hashlib.sha256(message.read()).hexdigest()
+    files = [module.__file__ for module in (anycrc.crc, isal.isal_zlib)]
+    row = {"pk": sha256, "files": files, "handler": __file__}
+    tx.put(Table(os.environ["INVOICES_TABLE"], partition_key="pk"), row)
+"""
+
+
+def test_a_function_imports_the_compiled_packages_from_its_asset(own_aws, tmp_path, monkeypatch):
+    aws = own_aws
+    project = tmp_path / "project"
+    run_command(aws, "init", str(project)).check_returncode()
+    (project / "invoices" / "handler.py").write_text(HANDLER)
+    deploy(aws, synthesize_project(project, tmp_path / "assembly", SHARED_BUILDS))
+
+    for name, value in aws.environment().items():
+        monkeypatch.setenv(name, value)
+    published = Producer.from_stack("Invoices").publish(Event("File", tenant_id="acme", payload=CONTENT))
+    assert published.payload.compression == "gzip"
+    (table,) = (name for name in aws.dynamodb.list_tables()["TableNames"] if "Inbox" not in name)
+    (row,) = wait_until(lambda: aws.dynamodb.scan(TableName=table)["Items"], what="the file's row")
+
+    assert row["pk"]["S"] == hashlib.sha256(CONTENT).hexdigest()
+    asset = Path(row["handler"]["S"]).parents[1]
+    assert [Path(file["S"]).is_relative_to(asset) for file in row["files"]["L"]] == [True] * 2

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
 from claim_check import Claim, Event
 from claim_check.aws.sqs import SqsQueue
@@ -28,11 +29,14 @@ from claim_check.messages.delivery import Delivery
 from claim_check.runtime import Runtime
 from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.documents import document_key
+from claim_check_ops.cli import app
 from demo.deployment import Deployment
 from demo.waiting import wait_until
 from tests.support.dead_letters import dead_letter_copy
 from tests.support.deployed import run_command
 from tests.support.effort import effort
+from tests.support.loads import check_loaded, file_of, load, loading_pipeline
+from tests.support.stored_data import Rejected
 
 pytestmark = pytest.mark.integration
 
@@ -299,3 +303,54 @@ def test_usage_error_exits_with_2_and_says_why(dlq: Dlq, arguments: tuple[str, .
     done = run_command(dlq.documents.aws, "dlq", *arguments, *function)
     assert done.returncode == 2, done.stdout + done.stderr
     assert words in done.stderr
+
+
+# --- Replaced files ---------------------------------------------------------------------------------------------------
+# ``dlq replace`` on the emulator with both stores.
+
+
+ROWS = 12
+BROKEN = replace(file_of(ROWS), payload=file_of(ROWS).payload.replace(b"\n8,", b"\n-8,"))
+
+
+@pytest.fixture
+def loading(own_aws, store_url, monkeypatch, tmp_path):
+    for name in [name for name in os.environ if name.startswith("CLAIM_CHECK_")]:
+        monkeypatch.delenv(name)
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "corrected.csv").write_bytes(file_of(ROWS).payload)
+    with loading_pipeline(own_aws, store_url, monkeypatch) as created:
+        yield created
+
+
+def dlq_json(loading, *arguments):
+    result = CliRunner().invoke(app, ["dlq", *arguments, "--json"], env=loading.variables(handler="orders:handle"))
+    return json.loads(result.stdout)
+
+
+def replace_file(loading):
+    assert dlq_json(loading, "replace", "file", "corrected.csv", "--go", "--settle=0s")["outcome"] == "waiting"
+
+
+def consume(loading):
+    def reject_negative(number):
+        if number < 0:
+            raise Rejected
+
+    def handle(message, tx):
+        load(message, tx, reject_negative)
+
+    loading.handle(handle)
+
+
+@pytest.mark.slow
+def test_a_load_resumes_with_the_replacement_file_and_ignores_the_old_message(loading):
+    loading.publish(BROKEN)
+    consume(loading)
+    check_loaded(loading, 7, finished=False)
+    replace_file(loading)
+    consume(loading)
+    loading.publish(BROKEN)
+    consume(loading)
+    check_loaded(loading, ROWS)
+    assert loading.in_flight + loading.receive(loading.dlq_url) == []

@@ -8,18 +8,19 @@ import sys
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
 from claim_check.settings import PRODUCER_OUTPUT
+from claim_check_ops.cli import app
 from claim_check_ops.discovery import start_check
-from claim_check_ops.local.cdk_cli import default_output
+from claim_check_ops.local.cdk_cli import CdkCli, default_output
 from claim_check_ops.local.edits import Edits
 from claim_check_ops.local.function_output import FunctionOutput, followed
 from claim_check_ops.shell.aws import event_source_mappings
 from demo.waiting import wait_until
 from tests.support.deployed import command_environment, deploy, run_command
+from tests.support.pages import ROOT
 from tests.support.projects import synthesize_project
-
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 DEPLOYED = {
     "__init__.py": "",
@@ -96,6 +97,8 @@ def contents(*folders: Path):
     return {path: path.read_bytes() for folder in folders for path in folder.rglob("*") if path.is_file()}
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_editing_the_handler_source_takes_effect_on_the_next_message_without_a_rebuild(project):
     built = contents(project.folder / ".build", project.assembly)
     assert project.code() == "Deployed"
@@ -120,6 +123,8 @@ def test_editing_the_handler_source_takes_effect_on_the_next_message_without_a_r
     assert contents(project.folder / ".build", project.assembly) == built
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_the_local_handler_process_is_reused_while_the_source_code_is_unchanged(project):
     starts = project.folder / "starts.log"
     project.save("codes.py", f'CODE = "Warm"\nprint("x", end="", file=open({str(starts)!r}, "a"), flush=True)\n')
@@ -133,11 +138,15 @@ def test_the_local_handler_process_is_reused_while_the_source_code_is_unchanged(
     wait_until(is_warm, what="an invocation without a start")
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_deleted_source_file_can_no_longer_be_imported(project):
     (project.package / "codes.py").unlink()
     assert "No module named 'invoices.codes'" in project.invoke()["errorMessage"]
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_message_is_processed_once_a_syntax_error_is_fixed(project):
     project.save("codes.py", "CODE = (\n")
     assert list(project.edits.new_lines()) == ["invoices/codes.py has a syntax error: '(' was never closed (line 1)"]
@@ -151,6 +160,8 @@ def test_message_is_processed_once_a_syntax_error_is_fixed(project):
     wait_until(lambda: "Repaired" in "".join(project.aws.lambda_logs(project.function)), what="the next attempt")
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "source, reason",
     [
@@ -168,6 +179,8 @@ def test_send_reports_why_the_function_cannot_start(project, source, reason):
     assert reason in sent.stderr
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_send_and_status_report_a_failing_handler_while_it_is_retried(project):
     project.save("handler.py", "def handle(message, tx):\n    return [][0]\n")
     command = [sys.executable, "-m", "claim_check_ops", "send", __file__, "--tenant=acme", "--type=Placed", "--wait"]
@@ -188,6 +201,8 @@ def test_send_and_status_report_a_failing_handler_while_it_is_retried(project):
             sending.kill()
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_hanging_initialization_is_reported_as_a_timeout(project):
     project.save("codes.py", "import threading\nthreading.Event().wait()")
     timeout = project.aws.lambda_.get_function_configuration(FunctionName=project.function)["Timeout"]
@@ -199,6 +214,8 @@ def test_hanging_initialization_is_reported_as_a_timeout(project):
     assert "cannot start: Sandbox.Timedout: Task timed out after 1.00 seconds" in sent.stderr
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_send_and_verify_report_invalid_function_settings(project):
     functions = project.aws.lambda_
     before = functions.get_function_configuration(FunctionName=project.function)["Environment"]["Variables"]
@@ -219,6 +236,8 @@ def test_send_and_verify_report_invalid_function_settings(project):
         assert "CLAIM_CHECK_MAX_ATTEMPTS" in result.stderr
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_verify_reports_a_start_failure_once_with_the_account_id_redacted(project):
     project.save("codes.py", "raise RuntimeError('no access to 123456789012')")
     done = run_command(project.aws, "verify", "Invoices", "--json")
@@ -230,6 +249,8 @@ def test_verify_reports_a_start_failure_once_with_the_account_id_redacted(projec
     ]
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name, text, needs_deployment",
     [
@@ -267,6 +288,8 @@ def handle(message, tx):
 """
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_output_shows_handler_logs_at_every_level_but_no_library_debug_logs(project):
     output = FunctionOutput(project.aws)
     list(output.new_lines())
@@ -299,6 +322,8 @@ def handle(message, tx):
 """
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_output_shows_each_failed_attempt_but_each_traceback_only_once(project):
     project.save("handler.py", FAILING)
     shown = []
@@ -314,6 +339,8 @@ def test_output_shows_each_failed_attempt_but_each_traceback_only_once(project):
     assert not [line for line in shown if line.startswith(('{"_aws', "START"))]
 
 
+@pytest.mark.integration
+@pytest.mark.slow
 def test_output_explains_why_a_breakpoint_fails(project):
     project.save("handler.py", "def handle(message, tx):\n    breakpoint()\n")
     shown = []
@@ -321,3 +348,38 @@ def test_output_explains_why_a_breakpoint_fails(project):
         project.send("--timeout", "0s")
         wait_until(lambda: "RuntimeError: breakpoint() needs a terminal" in "".join(shown), what="the error")
         wait_until(lambda: "RuntimeError at handler.py:2" in "".join(shown), what="the line")
+
+
+# --- The folder -------------------------------------------------------------------------------------------------------
+# ``claim-check local up`` with a wrong folder; `tests/integration/installs` has a project that it deploys.
+
+
+@pytest.mark.integration
+def test_local_up_rejects_a_folder_without_cdk_json(tmp_path: Path) -> None:
+    done = CliRunner().invoke(app, ["local", "up", "--project", str(tmp_path)], env={"COLUMNS": "200"})
+    assert done.exit_code == 2
+    assert "has no cdk.json" in " ".join(done.stderr.replace("│", " ").split())
+
+
+# --- The template -----------------------------------------------------------------------------------------------------
+# What `local up` deploys is what the user's own ``cdk diff`` compares with.
+
+
+APP = """
+import aws_cdk as cdk
+
+app = cdk.App()
+cdk.CfnResource(cdk.Stack(app, "Plain"), "Queue", type="AWS::SQS::Queue")
+app.synth()
+"""
+
+
+@pytest.mark.slow
+def test_local_template_is_identical_to_that_of_plain_cdk_synth(own_aws, tmp_path):
+    (tmp_path / "app.py").write_text(APP, encoding="utf-8")
+    (tmp_path / "cdk.json").write_text('{"app": "python app.py"}', encoding="utf-8")
+    cli = CdkCli(own_aws, tmp_path)
+    command = [ROOT / "node_modules" / ".bin" / "cdk", "synth", "--quiet", "--no-notices"]
+    subprocess.run(command, cwd=tmp_path, env=cli.environment(), capture_output=True, check=True)
+    ours, theirs = (folder / "Plain.template.json" for folder in (cli.synth(), tmp_path / "cdk.out"))
+    assert json.loads(ours.read_bytes()) == json.loads(theirs.read_bytes())

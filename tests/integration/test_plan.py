@@ -14,6 +14,7 @@ import sys
 import time
 from collections import Counter
 from dataclasses import replace
+from pathlib import Path
 
 import boto3
 import pytest
@@ -32,9 +33,14 @@ from claim_check.metrics import Metric
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, memory_for_payloads
 from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
+from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan.costs import costs
 from claim_check_ops.plan.workload import Workload, fits_inline
+from claim_check_ops.shell.aws import listed
+from demo.waiting import wait_until
+from docs import generate_costs
+from tests.support.deployed import deploy
 from tests.support.effort import effort
 
 pytestmark = pytest.mark.integration
@@ -199,3 +205,31 @@ def test_a_producer_logs_no_more_than_the_plan_assumes():
     environment = os.environ | {"POWERTOOLS_METRICS_DISABLED": "false"}
     done = subprocess.run([sys.executable, "-c", PUBLISH], cwd=ROOT, env=environment, capture_output=True, check=True)
     assert 0 < len(done.stdout) / 40 <= assumed.PUBLISH_LOG_BYTES
+
+
+# --- Idle metrics -----------------------------------------------------------------------------------------------------
+# The table of idle costs counts the metrics that scheduled functions really emit when there is no work.
+
+
+def emitted(aws: EmbeddedAws, function: str) -> set[str]:
+    """Invoke a function as its schedule does; return the names of its metrics."""
+    assert "FunctionError" not in aws.lambda_.invoke(FunctionName=function, Payload=b"{}")
+    documents = wait_until(lambda: aws.lambda_metrics(function), what=f"the metrics of {function}")
+    groups = [group for document in documents for group in document["_aws"]["CloudWatchMetrics"]]
+    return {metric["Name"] for group in groups for metric in group["Metrics"]}
+
+
+def test_idle_scheduled_functions_emit_as_many_metrics_as_the_cost_table_assumes(
+    own_aws: EmbeddedAws, assembly: Path
+) -> None:
+    deploy(own_aws, assembly)
+    events = own_aws.client("events")
+    functions = {}
+    for rule in listed(events, "list_rules", "Rules"):
+        if rule.get("ScheduleExpression"):
+            (target,) = events.list_targets_by_rule(Rule=rule["Name"])["Targets"]
+            function = own_aws.lambda_.get_function_configuration(FunctionName=target["Arn"])
+            functions[function["Handler"], generate_costs.idle_metrics(function)] = function["FunctionName"]
+    assert {handler for handler, _ in functions} == generate_costs.IDLE_METRICS.keys()
+    for (handler, count), name in functions.items():
+        assert len(emitted(own_aws, name)) == count, handler

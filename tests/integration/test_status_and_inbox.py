@@ -3,28 +3,40 @@
 from __future__ import annotations
 
 import json
+import os
 import time
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
+import aws_cdk as cdk
+import boto3
 import pytest
+from botocore import UNSIGNED
+from botocore.config import Config
 
+from benchmarks.orders import order_event
 from claim_check import Event
+from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
 from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
+from claim_check_cdk import ClaimCheckPipeline, Outbox
 from claim_check_examples.documents import UnreadableFile
+from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.shell.text import iso
 from demo.deployment import Deployment, variables_of
 from demo.waiting import wait_until
-from tests.support.deployed import run_command
+from tests.support.deployed import deploy, run_command
 from tests.support.inbox_rows import row_of
+from tests.support.stored_data import TENANT as KEPT_TENANT
+from tests.support.stored_data import Pipeline
 from tests.support.tables import create_table
-
-pytestmark = pytest.mark.integration
+from tests.support.templates import flags, make_stack
 
 TENANT = "tenant-looked-at"
 
@@ -63,6 +75,7 @@ def who(documents: Deployment) -> tuple[str, str]:
     return "--consumer", documents.consumer.consumer
 
 
+@pytest.mark.integration
 def test_inbox_and_status_show_completed_and_dead_lettered_events(documents: Deployment) -> None:
     good, bad = publish(documents, b"a,b\n1,2\n"), publish(documents, b"a,b\n\xff\xfe,1\n")
     assert row(documents, good, "COMPLETED")["attempts"] == 1
@@ -89,6 +102,7 @@ def test_inbox_and_status_show_completed_and_dead_lettered_events(documents: Dep
     assert status["dead"] >= 1
 
 
+@pytest.mark.integration
 def test_inbox_rerun_processes_a_completed_event_again(documents: Deployment) -> None:
     event = publish(documents, b"a,b\n3,4\n")
     before = row(documents, event, "COMPLETED")
@@ -104,6 +118,7 @@ def test_inbox_rerun_processes_a_completed_event_again(documents: Deployment) ->
     assert after["sqsMessageId"] != before["sqsMessageId"]
 
 
+@pytest.mark.integration
 def test_consumer_must_be_named_if_there_are_several(documents: Deployment) -> None:
     code, out = run(documents, "inbox", "list")
     assert code == 2
@@ -122,6 +137,7 @@ def configured(documents: Deployment, **settings: str) -> Iterator[None]:
         configure(FunctionName=function, Environment={"Variables": variables})
 
 
+@pytest.mark.integration
 def test_status_lists_the_old_name_of_a_renamed_consumer(documents: Deployment, wallet: Deployment) -> None:
     """Also if the inbox of another consumer cannot be read."""
     inbox = DynamoDbInbox(documents.aws.dynamodb, table := create_table(documents.clients))
@@ -133,3 +149,119 @@ def test_status_lists_the_old_name_of_a_renamed_consumer(documents: Deployment, 
     assert notes == {"before"}
     assert [one["about"] for one in found["findings"] if "inbox unknown" in one["what"]] == [wallet.consumer.service]
     assert [one["state"] for one in found["components"] if one["name"] == "before"] == ["healthy"]
+
+
+# --- A disabled mapping -----------------------------------------------------------------------------------------------
+# A consumer that is deployed with ``Enabled: false`` is reported, and the suggested command works on the emulator.
+
+
+def template(variables, **mapping):
+    function = {
+        "FunctionName": "paused",
+        "Code": {"ZipFile": "def handle(event, context): pass"},
+        "Handler": "index.handle",
+        "Runtime": "python3.11",
+        "Role": "arn:aws:iam::000000000000:role/paused",
+        "Environment": {"Variables": variables},
+    }
+    mapping |= {"FunctionName": {"Ref": "Function"}, "EventSourceArn": "arn:aws:sqs:us-east-1:000000000000:paused"}
+    resources = {
+        "Function": {"Type": "AWS::Lambda::Function", "Properties": function},
+        "Mapping": {"Type": "AWS::Lambda::EventSourceMapping", "Properties": mapping},
+    }
+    return json.dumps({"Resources": resources})
+
+
+@pytest.mark.integration
+def test_status_reports_polling_off_until_the_template_enables_the_mapping(own_aws):
+    variables = ConsumerSettings.to_environment(
+        consumer="paused",
+        bucket="paused",
+        queue_url=own_aws.sqs.create_queue(QueueName="paused")["QueueUrl"],
+        inbox_table=create_table(Clients(own_aws.session)),
+        inbox_ttl_seconds=3600,
+        handler="index:handle",
+    )
+    stacks = own_aws.cloudformation
+
+    def findings_after(state):
+        wait_until(lambda: stacks.describe_stacks(StackName="Paused")["Stacks"][0]["StackStatus"] == state, what=state)
+        document = json.loads(run_command(own_aws, "status", "--function", "paused", "--json").stdout)
+        return [finding["what"] for finding in document["findings"]]
+
+    stacks.create_stack(StackName="Paused", TemplateBody=template(variables, Enabled=False))
+    assert findings_after("CREATE_COMPLETE") == ["polling is off: no event source mapping is enabled"]
+    stacks.update_stack(StackName="Paused", TemplateBody=template(variables))
+    assert findings_after("UPDATE_COMPLETE") == []
+
+
+@pytest.mark.integration
+def test_emulator_accepts_unsigned_requests(own_aws):
+    """``claim-check --local status`` suggests its commands with ``--no-sign-request``."""
+
+    def unsigned(service):
+        config = Config(signature_version=UNSIGNED)
+        return boto3.client(service, "us-east-1", endpoint_url=own_aws.endpoint_url, config=config)
+
+    url = own_aws.sqs.create_queue(QueueName="unsigned")["QueueUrl"]
+    own_aws.sqs.send_message(QueueUrl=url, MessageBody="left")
+    own_aws.logs.create_log_group(logGroupName="unsigned")
+    assert unsigned("sqs").receive_message(QueueUrl=url)["Messages"][0]["Body"] == "left"
+    assert unsigned("logs").filter_log_events(logGroupName="unsigned")["events"] == []
+    for call, request in {
+        "get_function_configuration": {"FunctionName": "absent"},
+        "update_event_source_mapping": {"UUID": "00000000-0000-0000-0000-000000000000", "Enabled": True},
+    }.items():
+        functions = unsigned("lambda")
+        with pytest.raises(functions.exceptions.ResourceNotFoundException):
+            getattr(functions, call)(**request)
+
+
+# --- Math alarms ------------------------------------------------------------------------------------------------------
+# Alarms with metric math or a warm-up deploy to the emulator, and ``claim-check status`` reports them.
+
+
+def test_status_links_a_stopped_consumer_to_the_runbook(own_aws: EmbeddedAws, tmp_path: Path) -> None:
+    app = cdk.App(context=flags(), outdir=str(tmp_path))
+    stack = make_stack(app=app)
+    Outbox(stack, "Outbox", destinations={"orders": ClaimCheckPipeline(stack, "Pipeline")})
+    app.synth()
+    deploy(own_aws, tmp_path)
+    name = "ConsumerStopped Stack/Pipeline/Alarms"
+    own_aws.cloudwatch.set_alarm_state(AlarmName=name, StateValue="ALARM", StateReason="test")
+
+    status = run_command(own_aws, "status", "--json").stdout
+    assert f"{name} is in ALARM" in [finding["what"] for finding in json.loads(status)["findings"]]
+    assert "runbook.md#alarm-consumerstopped" in status
+
+
+# --- Kept messages ----------------------------------------------------------------------------------------------------
+# A consumer with ``keep_messages=False``, on the emulator.
+
+
+ORDER = replace(order_event(1000, 0), tenant_id=KEPT_TENANT, message_id="order")
+
+
+@pytest.fixture
+def pipeline(own_aws, monkeypatch):
+    for name in [name for name in os.environ if name.startswith("CLAIM_CHECK_")]:
+        monkeypatch.delenv(name)
+    for name, value in own_aws.environment().items():
+        monkeypatch.setenv(name, value)
+    with Pipeline(own_aws, "kept") as created:
+        yield created
+
+
+@pytest.mark.integration
+@pytest.mark.slow
+def test_keep_messages_false_stores_no_message_even_for_a_later_duplicate(pipeline):
+    expiries = []
+    for pipeline.ahead in (-600, -60):
+        pipeline.publish(ORDER)
+        pipeline.consume(keep_messages="false")
+        (item,) = pipeline.items("inbox")
+        assert "message" not in item
+        expiries.append(int(item["ttl"]["N"]))
+    assert expiries[0] < expiries[1], "the duplicate has renewed the row"
+    (lost,) = pipeline.command(f"inbox rerun --before {iso(time.time())}", code=1)["notKept"]
+    assert "keep_messages=False" in lost["reason"]

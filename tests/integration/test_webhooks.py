@@ -5,7 +5,9 @@ from __future__ import annotations
 import hashlib
 import json
 import runpy
+import shlex
 import urllib.request
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -14,10 +16,12 @@ import pytest
 
 from claim_check import Event
 from claim_check.aws.session import Clients
-from claim_check.aws.wiring import producer
+from claim_check.aws.wiring import inbox_table, producer
 from claim_check.errors import ErrorCode
+from claim_check.inbox import InboxRow
 from claim_check.runtime import Runtime
 from claim_check.settings import PRODUCER_OUTPUT, ProducerSettings, WebhookSettings
+from claim_check.spec.tables import inbox_key
 from claim_check.webhooks import delivery_id
 from claim_check.webhooks.endpoints import Endpoint
 from claim_check.webhooks.table import DynamoDbEndpoints
@@ -26,12 +30,11 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
 from demo.deployment import variables_of
 from demo.waiting import wait_until
+from tests.integration.test_erase import Shop
 from tests.support.deployed import deploy, run_command
 from tests.support.https_server import https_server
 from tests.support.pages import EXAMPLES
 from tests.support.settling import settle
-
-pytestmark = pytest.mark.integration
 
 TENANT = "t-1"
 LARGE = b"scan" * 50_000
@@ -47,6 +50,7 @@ def synthesize(folder: Path, certificate: Path, name: str = "Shop") -> Path:
     return folder
 
 
+@pytest.mark.integration
 def test_working_endpoint_gets_the_event_and_failing_endpoint_records_attempts(
     embedded_aws: EmbeddedAws, tmp_path: Path
 ) -> None:
@@ -110,6 +114,7 @@ def test_working_endpoint_gets_the_event_and_failing_endpoint_records_attempts(
         assert run("webhooks", "list")["endpoints"] == []
 
 
+@pytest.mark.integration
 def test_each_tenant_gets_a_distinct_webhook_id_header_when_tenants_share_a_url(embedded_aws, tmp_path):
     with https_server(tmp_path) as (server, certificate):
         stack = deploy(embedded_aws, synthesize(tmp_path / "app", certificate, name="Mall"))["Mall"]
@@ -137,3 +142,50 @@ def test_each_tenant_gets_a_distinct_webhook_id_header_when_tenants_share_a_url(
         (shown,) = json.loads(run_command(embedded_aws, *command, "--json", **variables).stdout)["deliveries"]
         assert shown["webhookId"] == sent
         assert sent in run_command(embedded_aws, *command, **variables).stdout
+
+
+# --- Reruns -----------------------------------------------------------------------------------------------------------
+# Rerunning a delivered webhook event names the command that repeats its request.
+
+
+def test_the_suggested_command_repeats_a_delivered_request(own_aws, tmp_path):
+    def rerun():
+        settle(own_aws, settings.queue_url)
+        now = datetime.now(UTC).isoformat()
+        return run_command(own_aws, "inbox", "rerun", "--id", "order-1", "--before", now, "--go")
+
+    with https_server(tmp_path) as (server, certificate):
+        outputs = deploy(own_aws, synthesize(tmp_path / "app", certificate))["Shop"].outputs
+        (variables,) = (json.loads(value) for name, value in outputs.items() if PRODUCER_OUTPUT in name)
+        settings = ProducerSettings.from_environment(variables)
+        run_command(own_aws, "webhooks", "add", TENANT, server.url("204"))
+        event = Event.json(1, event_type="Paid", tenant_id=TENANT, message_id="order-1", idempotency_key="key")
+        producer(settings, clients=Clients(own_aws.session), runtime=Runtime()).publish(event)
+
+        in_vain = rerun()
+        assert (in_vain.returncode, len(server.requests)) == (1, 1)
+        command = in_vain.stderr.replace("\\\n", "").partition("claim-check ")[2].splitlines()[0]
+        repeated = run_command(own_aws, *shlex.split(command))
+        assert (repeated.returncode, len(server.requests)) == (0, 2), repeated.stderr
+        assert len({headers["webhook-id"] for _, headers, _ in server.requests}) == 1
+
+        run_command(own_aws, "webhooks", "add", TENANT, server.url("204"), "--id", "new")
+        assert rerun().returncode == 0
+        wait_until(lambda: len(server.requests) == 3, what="the request to the new endpoint")
+
+
+def test_a_skipped_delivery_is_not_shown_as_completed(own_aws):
+    def run(*words):
+        return run_command(own_aws, *words, **shop.variables).stdout
+
+    shop = Shop(own_aws)
+    endpoint = Endpoint(key=TENANT, endpoint_id="e", url="https://example.com")
+    DynamoDbEndpoints(shop.clients.dynamodb, shop.webhooks).add(endpoint)
+    key = inbox_key(consumer="orders", tenant_id=TENANT, idempotency_key=delivery_id("1", "e"))
+    failed = InboxRow(key=key, state="FAILED", consumer="orders", sqs_message_id="m", owner="o")
+    inbox_table(shop.tables[0], shop.clients).replace(failed, guard=None)
+    run("inbox", "skip", key, "--go")
+    assert json.loads(run("webhooks", "show", TENANT, "1", "--json"))["deliveries"][0]["state"] == "COMPLETED"
+    assert "SKIPPED" in run("webhooks", "show", TENANT, "1")
+    run("webhooks", "remove", TENANT, "e", "--go")
+    assert "current endpoints" in run("webhooks", "show", TENANT, "1")

@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.lambda_runtime import running_function
 from tests.support.pages import ROOT
+from tests.support.scripted_aws import scripted_aws
 from tests.support.unlocked_packages import EXCLUDE_NEWER
 
 FUNCTION = {
@@ -135,3 +136,27 @@ def test_a_second_try_may_not_write_again(search_path):
 def test_nest_asyncio_is_harmless_until_a_handler_nests_a_run(search_path, when):
     environment = os.environ | {"PYTHONPATH": search_path}
     subprocess.run([sys.executable, "-c", NESTED, when], env=environment, check=True, timeout=120)
+
+
+# --- vcrpy ------------------------------------------------------------------------------------------------------------
+# vcrpy replaces botocore's connections, which the library extends to add a timeout for sending.
+
+
+PROGRAM = """
+import vcr
+from claim_check.aws.session import shared
+
+for key in ("first", "first", "second", "second"):
+    with vcr.use_cassette(f"{key}.yaml"):
+        shared().s3.put_object(Bucket="payloads", Key=key, Body=b"content")
+shared().s3.put_object(Bucket="payloads", Key="live", Body=b"content")
+"""
+
+
+def test_s3_calls_are_recorded_and_replayed_with_one_cassette_after_another(tmp_path, monkeypatch):
+    install = [sys.executable, "-m", "uv", "pip", "install", *EXCLUDE_NEWER, "--python", sys.executable]
+    subprocess.run([*install, "--target", tmp_path / "packages", "vcrpy>=10"], check=True)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "packages"), prepend=os.pathsep)
+    with scripted_aws(monkeypatch) as aws:
+        subprocess.run([sys.executable, "-c", PROGRAM], cwd=tmp_path, check=True)
+    assert [request.path for request in aws.requests] == ["/payloads/first", "/payloads/second", "/payloads/live"]

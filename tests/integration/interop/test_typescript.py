@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 import re
 import subprocess
 from pathlib import Path
@@ -20,6 +21,7 @@ from claim_check.settings import ConsumerSettings, ProducerSettings
 from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.make import make
 from tests.support.pages import DOCS, ROOT
+from tests.support.programs import needs
 
 pytestmark = pytest.mark.integration
 
@@ -288,3 +290,67 @@ def test_the_error_names_each_unsupported_setting(pipeline):
     steps = [{"event": EVENT, "variables": supported | {f"CLAIM_CHECK_{name}": wrong[name]}} for name in wrong]
     results = json.loads(node(pipeline, DRIVER, BUILT, text=json.dumps(steps)))
     assert [error.split()[1] for error in errors(results)] == [f"CLAIM_CHECK_{name}" for name in wrong]
+
+
+# --- Failures ---------------------------------------------------------------------------------------------------------
+# The TypeScript producer with failing files, and with slow or silent servers.
+#
+# The servers use TLS, because it changes what Node.js counts as activity on a socket.
+
+
+FAILURES_DRIVER = Path(__file__).with_name("typescript_failures.mjs")
+CREATE_CERTIFICATE = (
+    "openssl req -x509 -newkey rsa:2048 -nodes -keyout server.key -out server.crt"
+    " -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+)
+
+
+@pytest.fixture(scope="module")
+def run_scenario(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("typescript")
+    subprocess.run(CREATE_CERTIFICATE.split(), cwd=folder, capture_output=True, check=True)
+    variables = {
+        "PATH": os.environ["PATH"],
+        "HOME": str(folder),
+        "NODE_EXTRA_CA_CERTS": "server.crt",
+        "AWS_REGION": "us-east-1",
+        "AWS_ACCESS_KEY_ID": "test",
+        "AWS_SECRET_ACCESS_KEY": "test",
+    }
+
+    def run(scenario):
+        command = ["node", FAILURES_DRIVER, ROOT / ".build" / "typescript", scenario]
+        done = subprocess.run(
+            command, cwd=folder, env=variables, capture_output=True, text=True, timeout=240, check=False
+        )
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)
+
+    return run
+
+
+@needs("openssl")
+@pytest.mark.parametrize("scenario, code", [("deleted file", "ENOENT"), ("failing disk", "EIO")])
+def test_a_file_that_fails_during_the_upload_rejects_with_its_own_error(run_scenario, scenario, code):
+    result = run_scenario(scenario)
+    assert result.pop("error").startswith(f"Error: {code}")
+    assert result == {"puts": 1, "messages": 0}
+
+
+@needs("openssl")
+@pytest.mark.parametrize("scenario", ["silent S3", "silent SQS"])
+def test_a_silent_connection_times_out(run_scenario, scenario):
+    error = run_scenario(scenario)["error"]
+    assert error.startswith("TimeoutError")
+    assert "20000 ms" in error
+
+
+@needs("openssl")
+def test_an_upload_is_repeated_in_full_after_a_timeout(run_scenario):
+    assert run_scenario("silent once") == {"puts": 2, "messages": 1}
+
+
+@needs("openssl")
+@pytest.mark.parametrize("scenario, events", [("slow file", 1), ("slow bytes", 1), ("full pool", 400)])
+def test_an_upload_that_takes_longer_than_the_idle_timeout_succeeds_without_a_retry(run_scenario, scenario, events):
+    assert run_scenario(scenario) == {"puts": events, "messages": events}

@@ -1,15 +1,21 @@
-"""Messages arrive when a user sets up a subscription or a bucket's notifications as synthesis advises."""
+"""Messages arrive through the subscriptions, notifications, and rules that the constructs create or advise."""
 
 import ast
 import json
+from pathlib import Path
 
+import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
-from claim_check_cdk import ForeignMessages, InvalidSettingsError, KeyFilter, S3Ingest
+from claim_check_cdk import ClaimCheckPipeline, ForeignMessages, InvalidSettingsError, KeyFilter, S3Ingest
+from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
+from demo.waiting import wait_until
+from tests.support.deployed import deploy
 from tests.support.extended_clients import LARGE, SMALL, TENANT, Pipeline
+from tests.support.projects import SHARED_BUILDS
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
@@ -18,6 +24,9 @@ from tests.support.templates import (
     only,
     without_function,
 )
+
+# --- Advice -----------------------------------------------------------------------------------------------------------
+# Messages arrive when a user sets up a subscription or a bucket's notifications as synthesis advises.
 
 
 def test_the_advised_filter_and_attribute_admit_foreign_messages_but_no_other_tenant(embedded_aws):
@@ -68,3 +77,35 @@ def test_an_owner_who_merges_the_advised_configuration_keeps_the_other_notificat
         while "Records" not in event:  # S3 sends a test event first.
             event = json.loads(aws.sqs.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"][0]["Body"])
         assert event["Records"][0]["s3"]["object"]["key"] == f"{name}/1"
+
+
+# --- Several rules ----------------------------------------------------------------------------------------------------
+# A bucket whose keys need more than one EventBridge rule, on the emulator.
+
+
+def synthesize(folder: Path, partners: int) -> Path:
+    code = folder / "code"
+    code.mkdir(exist_ok=True)
+    (code / "files.py").write_text("def handle(message, tx):\n    message.read()\n", encoding="utf-8")
+    app = cdk.App(outdir=str(folder / f"out-{partners}"), context=SHARED_BUILDS | LOCAL_CONTEXT)
+    stack = cdk.Stack(app, "Partners")
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="files:handle", handler_package=code, alarms=False)
+    bucket = s3.Bucket(stack, "Drops")
+    for number in range(partners):
+        pipeline.load_from(bucket, prefix=f"in/{number}/", suffix=".csv", tenant_id=f"p{number}", once_per="name")
+    cdk.CfnOutput(stack, "Bucket", value=bucket.bucket_name)
+    cdk.CfnOutput(stack, "Inbox", value=pipeline.inbox.table.table_name)
+    return Path(app.synth().directory)
+
+
+def test_every_partners_files_load_after_an_update_from_9_to_12_partners(own_aws, tmp_path):
+    deploy(own_aws, synthesize(tmp_path, 9))
+    outputs = deploy(own_aws, synthesize(tmp_path, 12))["Partners"].outputs
+    for number in range(12):
+        own_aws.s3.put_object(Bucket=outputs["Bucket"], Key=f"in/{number}/a.csv", Body=b"id\n1\n")
+
+    def completed():
+        rows = own_aws.dynamodb.scan(TableName=outputs["Inbox"])["Items"]
+        return [row for row in rows if "COMPLETED" in str(row).upper()]
+
+    wait_until(lambda: len(completed()) == 12, what="a completed file for each partner")

@@ -1,14 +1,29 @@
-"""A small replay drill on the deployed documents pipeline; `make drill` is the large one."""
+"""`make drill` and `make run` check their results."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
+import demo.__main__ as command
 from claim_check.spec.limits import KIB, MIB
+from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.report import Moved, Report
 from demo.counting_proxy import Read, peak
 from demo.deployment import Deployment
 from demo.drill import DrillRun
 from demo.drill_mix import Mix
+from tests.support.deployed import deploy
+
+# --- Drill ------------------------------------------------------------------------------------------------------------
+# A small replay drill on the deployed documents pipeline; `make drill` is the large one.
 
 
 @pytest.mark.integration
@@ -56,3 +71,30 @@ def test_the_peak_function_returns_the_most_reads_and_bytes_in_any_time_window()
     reads = [Read(0.0, 1), Read(1.0, 10), Read(9.9, 100), Read(10.0, 5), Read(25.0, 50)]
     assert peak(reads, 10.0) == (3, 115)
     assert peak([], 10.0) == (0, 0)
+
+
+# --- Sabotage ---------------------------------------------------------------------------------------------------------
+# `make run` fails when something is wrong: the payload of one document is deleted before it is read.
+
+
+SABOTAGED = "PDF"
+
+
+@pytest.mark.integration
+@pytest.mark.usefixtures("small_files")
+def test_demo_run_fails_if_a_payload_is_deleted(
+    own_aws: EmbeddedAws, assembly: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    @contextmanager
+    def deployed(*_: Any, **__: Any) -> Iterator[tuple[EmbeddedAws, dict[str, Mapping[str, str]]]]:
+        name = "claim-check-documents-development"
+        yield own_aws, {name: deploy(own_aws, assembly, stacks=[name])[name].outputs}
+
+    monkeypatch.setattr(command, "_deployed", deployed)
+    done = CliRunner().invoke(command.app, ["run", "--json", "--only", "documents", "--sabotage", SABOTAGED])
+    assert done.exit_code == 1, done.output
+    documents = json.loads(done.stdout)["documents"]
+    assert not documents["succeeded"]
+    wrong = {row["message"]: row["outcome"] for row in documents["rows"] if row["problems"]}
+    assert wrong[SABOTAGED] == "dead-lettered: MissingPayload"
+    assert "PNG" not in wrong

@@ -1,0 +1,35 @@
+"""The instructions and the memory that publishing and consuming take."""
+
+import sys
+
+import pytest
+
+from benchmarks.figures import instructions, reading
+from benchmarks.stand import Stand
+from tests.support.effort import EVERYTHING
+from tests.support.programs import needs
+
+# --- Instructions -----------------------------------------------------------------------------------------------------
+# Publishing and consuming a claim do not become more expensive unnoticed.
+
+
+@needs("valgrind")
+def test_cpu_instructions_to_publish_and_consume_a_claim_have_not_regressed() -> None:
+    publish, consume = instructions.measure()
+    assert publish.passed, publish
+    assert consume.passed, consume
+
+
+# --- Memory cap -------------------------------------------------------------------------------------------------------
+# A full batch of large payloads fits into the memory of a default function.
+
+
+@pytest.mark.integration
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux allocates and limits memory as Lambda does")
+@pytest.mark.parametrize("method", ["json", "read", "text"])
+def test_ten_large_records_succeed_in_512_mib(method):
+    with Stand() as stand:
+        figure = reading.full_batch(stand, method, also_capped=EVERYTHING or method == "text")
+    assert figure.value > reading.MEGABYTES[method], "the payloads were in memory"
+    assert figure.passed, figure
