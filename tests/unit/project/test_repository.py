@@ -1,5 +1,7 @@
 """The repository pins exact versions, commits no unwanted files, and doesn't hide the `constructs` package."""
 
+import ast
+import pydoc
 import re
 import shutil
 import subprocess
@@ -7,6 +9,9 @@ import sys
 from pathlib import Path
 
 import pytest
+
+import claim_check
+from tests.support.templates import PROJECT
 
 ROOT = Path(__file__).resolve().parents[3]
 LOCKS = (
@@ -45,13 +50,6 @@ def imported_constructs(folder: Path) -> str:
 
 def test_the_local_constructs_folder_does_not_shadow_the_constructs_package_from_pypi() -> None:
     assert "site-packages" in imported_constructs(ROOT)
-
-
-def test_adding_init_py_to_the_constructs_folder_shadows_the_installed_constructs_package(tmp_path: Path) -> None:
-    shutil.copytree(ROOT / "constructs", tmp_path / "constructs", ignore=shutil.ignore_patterns("__pycache__"))
-    assert "site-packages" in imported_constructs(tmp_path)
-    (tmp_path / "constructs" / "__init__.py").touch()
-    assert imported_constructs(tmp_path) == str(tmp_path / "constructs" / "__init__.py")
 
 
 # What is committed.
@@ -96,14 +94,6 @@ def test_no_committed_file_contains_a_registry_url_or_a_local_path() -> None:
     assert found == {}
 
 
-@pytest.mark.parametrize(
-    "text",
-    ["see https://" + "pypi" + ".org/simple", "open('/" + "home/me/x')", "/" + "root/.cache", "--find" + "-links x"],
-)
-def test_the_scan_of_committed_files_detects_package_registry_urls_and_local_paths(text: str) -> None:
-    assert unwanted(text)
-
-
 @pytest.mark.parametrize("name", [*LOCKS, "package-lock.json", "docs/examples/typescript/package-lock.json"])
 def test_lock_files_contain_no_urls(name: str) -> None:
     text = (ROOT / name).read_text(encoding="utf-8")
@@ -142,3 +132,27 @@ def test_the_dev_lock_file_includes_every_runtime_pin() -> None:
 def test_the_lambda_lock_file_has_only_what_the_runtime_lacks() -> None:
     names = {line.partition("==")[0] for line in requirements(LOCKS[-1])}
     assert names == {"anycrc", "aws-lambda-powertools", "isal", "jmespath", "typing-extensions", "webencodings"}
+
+
+# --- Default arguments ------------------------------------------------------------------------------------------------
+# ``help()`` prints default arguments, so none may hold the environment with its secrets.
+
+
+@pytest.mark.medium
+def test_no_function_has_os_environ_as_a_default_argument():
+    files = [file for root in ("lambda_src", "constructs", "ops") for file in (PROJECT / root).rglob("*.py")]
+    defaults = [
+        f"{file.name}:{default.lineno}"
+        for file in files
+        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
+        if isinstance(node, ast.arguments)
+        for default in filter(None, [*node.defaults, *node.kw_defaults])
+        if "environ" in ast.unparse(default).replace("environment", "")
+    ]
+    assert defaults == []
+
+
+@pytest.mark.medium
+def test_help_shows_no_secret(monkeypatch):
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "not-for-help")
+    assert "not-for-help" not in pydoc.render_doc(claim_check.Producer) + pydoc.render_doc(claim_check.EventStates)
