@@ -89,10 +89,10 @@ def catch_up(
             loading_since=loading_since,
             dry_run=dry_run,
             on_file=_print_key if reveal else lambda _: None,
-            on_warning=terminal.warn,
+            on_warning=lambda warning: terminal.warn(str(warning)),
             on_progress=progress,
         )
-    terminal.show({"dryRun": dry_run, **found.document()}, *found.sentences(dry_run=dry_run), as_json=as_json)
+    terminal.show({"dryRun": dry_run, **found.document()}, *map(str, found.notes(dry_run=dry_run)), as_json=as_json)
     if found.needs_attention:
         raise typer.Exit(terminal.FAILED)
 

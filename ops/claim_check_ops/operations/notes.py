@@ -6,7 +6,7 @@ operation's ``wording`` module, with one sentence each. To act on a note, test i
 A sentence is a template for `str.format`, with a few more formats:
 
 - ``{count:file is|files are}`` gives "1 file is" or "2,000 files are".
-- ``{since:time}`` formats epoch seconds, and ``{kept:duration}`` a number of seconds.
+- ``{since:time}`` formats epoch seconds, ``{kept:duration}`` seconds, and ``{file:size}`` bytes.
 - ``{run[dlq list --all]}`` gives that command, with the running command's account and component.
 
 If the advice depends on the situation, link to the runbook instead of adding a code for each combination.
@@ -14,12 +14,15 @@ If the advice depends on the situation, link to the runbook instead of adding a 
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import Enum
 from string import Formatter
 from typing import Any, Final, Generic, TypeVar
 
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import counted, format_duration, iso
+from claim_check_ops.shell.text import counted, format_duration, format_size, iso
+
+_UNITS: Final[dict[str, Callable[[float], str]]] = {"time": iso, "duration": format_duration, "size": format_size}
 
 
 class Code(Enum):
@@ -39,6 +42,12 @@ class Note(Generic[_Code_co]):
         self.code: Final = code
         self.facts: Final = facts
 
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Note) and (self.code, self.facts) == (other.code, other.facts)
+
+    def __hash__(self) -> int:
+        return hash(self.code)
+
     def __str__(self) -> str:
         return self.fill(self.code.sentence)
 
@@ -50,10 +59,8 @@ class _Formatter(Formatter):
     def format_field(self, value: Any, format_spec: str) -> str:
         if "|" in format_spec:
             return counted(value, *format_spec.split("|"))
-        if format_spec == "time":
-            return iso(value)
-        if format_spec == "duration":
-            return format_duration(value)
+        if format_spec in _UNITS:
+            return _UNITS[format_spec](value)
         return format(value, format_spec)
 
 

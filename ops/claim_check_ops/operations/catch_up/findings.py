@@ -12,7 +12,6 @@ from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.errors import ReadRefused
-from claim_check.handler.progress import START_FILE_OVER
 from claim_check.inbox import Inbox
 from claim_check.runtime import Runtime
 from claim_check.settings import DEDUPLICATING_MODES, ConsumerSettings, ProducerSettings
@@ -20,22 +19,18 @@ from claim_check_ops.discovery.former_retention import former_retention_of
 from claim_check_ops.discovery.inventory import DeploymentNotFound, current_inventory
 from claim_check_ops.discovery.producer_lookup import producer_output
 from claim_check_ops.operations.catch_up.missed_files import CatchUp, File, State
-from claim_check_ops.operations.events.advice import IF_FILES_ARE_SHARED
+from claim_check_ops.operations.catch_up.wording import Finding, Risk
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted, iso
 
-_BEFORE_RECORDS: Final = (
-    "Warning: some missed files are older than the inbox's first record of their location, {0}. If you have renamed "
-    "the consumer or the tenant, replaced the inbox, or extended its retention, they may have been loaded, and "
-    "enqueuing them loads them twice. Fix: exclude them with --since {0}."
-)
-
-_HELD_BACK: Final = (
-    "Warning: some files are held back, because their inbox rows may have expired before the retention was extended. "
-    "--reveal lists them as tooOld. Fix: if your tables lack such a file, pass its whole key as --prefix. If load_from "
-    "is new for their location, pass the time of that deployment as --loading-since. Otherwise, use --since."
-)
+_PROBLEMS: Final[dict[State, Finding]] = {
+    "overwritten": Finding.OVERWRITTEN,
+    "skipped": Finding.SKIPPED,
+    "changed": Finding.CHANGED,
+    "archived": Finding.ARCHIVED,
+}
 
 
 def catch_up(
@@ -46,7 +41,7 @@ def catch_up(
     loading_since: float | None,
     dry_run: bool,
     on_file: Callable[[File], None],
-    on_warning: Callable[[str], None],
+    on_warning: Callable[[Note[Risk]], None],
     on_progress: Callable[[str], None],
 ) -> Findings:
     """Compare a consumer's files with its inbox. Unless it's a dry run, then enqueue the missed ones."""
@@ -78,10 +73,7 @@ def catch_up(
         for enqueued in accumulate(run.repair(inbox)):
             on_progress(f"Enqueued {counted(enqueued, 'file')}")
     if since is not None and since > run.runtime.now():
-        findings.warn(
-            "Warning: --since is in the future, so this says nothing about the files uploaded so far. "
-            "Fix: pass an earlier time; without an offset it is in UTC"
-        )
+        findings.warn(Note(Risk.SINCE_IN_FUTURE))
     return findings
 
 
@@ -96,7 +88,7 @@ class Findings:
         self._held_back = 0
         self._forgotten = 0
         """The number of files that are too old to have a row, although ``once_per`` should remember them forever."""
-        self._warnings: list[str] = []
+        self._warnings: list[Note[Risk]] = []
         self._has_unfinished_upload = False
         """Whether an unfinished file is in a location where another upload would be a new event."""
 
@@ -111,93 +103,54 @@ class Findings:
         self.needs_attention |= file.state == "overwritten" and not run.was_gone_before_loading(file)
         self.needs_attention |= file.state in {"tooOld", "skipped", "changed", "archived"}
         if run.may_have_been_loaded(file):
-            self.warn(_BEFORE_RECORDS.format(iso(run.first_row_at(file.location) or 0)))
+            self.warn(Note(Risk.BEFORE_FIRST_ROW, first=run.first_row_at(file.location)))
         if run.is_held_back(file):
             self._held_back += 1
-            self.warn(_HELD_BACK)
+            self.warn(Note(Risk.ROWS_MAY_HAVE_EXPIRED))
 
     @property
     def has_work(self) -> bool:
         return bool(self.counts["missed"] or self._expiring)
 
-    def warn(self, warning: str) -> None:
+    def warn(self, warning: Note[Risk]) -> None:
         if warning not in self._warnings:
             self._warnings.append(warning)
             self._run.on_warning(warning)
 
     def document(self) -> dict[str, object]:
-        warnings = [*self._warnings, *self._about_forgotten()]
+        warnings = [str(warning) for warning in (*self._warnings, *self._about_forgotten())]
         since = iso(self._run.remembered_since())
         return {**self.counts, "expiring": self._expiring, "warnings": warnings, "rememberedSince": since}
 
-    def sentences(self, *, dry_run: bool) -> Iterator[str]:
+    def notes(self, *, dry_run: bool) -> Iterator[Note[Finding | Risk]]:
         counts = self.counts
         total = sum(counts.values())
         others = total - counts["loaded"] - counts["missed"]
-        summary = f"{counted(total, 'file')}: {counts['loaded']:,} loaded, {counts['missed']:,} missed"
-        summary += f", {others:,} as follows." if others else "."
-        if counts["missed"]:
-            summary += " To enqueue the missed files, add --go." if dry_run else " The missed files were enqueued."
-        yield summary
-        if counts["unfinished"]:
-            unfinished = counted(counts["unfinished"], "is in progress or has failed", "are in progress or have failed")
-            yield f"{unfinished}; see `{suggest('inbox list', consumer=self._run.settings.service)}`."
-        if self._has_unfinished_upload:
-            yield (
-                "To correct a dead-lettered file, use `claim-check dlq replace`: "
-                "uploading it again creates a new event, which repeats what a partial load has committed."
-            )
-        yield from self._problems(iso(self._run.remembered_since()))
+        yield Note(Finding.TOTALS_WITH_OTHERS if others else Finding.TOTALS, total=total, others=others, **counts)
+        yield from self._not_enqueued()
         yield from self._about_forgotten()
+        if counts["missed"]:
+            yield Note(Finding.CAN_BE_ENQUEUED if dry_run else Finding.ENQUEUED)
         if self._expiring:
-            outcome = "To remember them forever, add --go." if dry_run else "They are now remembered forever."
-            files = counted(self._expiring, "file was", "files were")
-            yield f"{files} loaded, wholly or partly, before once_per was set. {outcome}"
+            yield Note(Finding.CAN_BE_REMEMBERED if dry_run else Finding.REMEMBERED, count=self._expiring)
 
-    def _about_forgotten(self) -> Iterator[str]:
-        if self._forgotten:
-            yield (
-                f"Warning: once_per cannot recognize {counted(self._forgotten, 'old file')} without an inbox row. If "
-                "such a file was loaded and its row has expired, another upload or a sync loads it again. Fix: have "
-                "the sender leave these files out; --reveal lists them as tooOld."
-            )
-
-    def _problems(self, remembered_since: str) -> Iterator[str]:
-        counts = self.counts
-        if counts["overwritten"]:
-            yield (
-                f"{counted(counts['overwritten'], 'version was', 'versions were')} overwritten or deleted, and not "
-                "received so far. Fix: its message may still be queued, so wait until the queue is empty, and check "
-                "again. If it is still listed, --reveal has its version ID. Upload any rows that you need and that no "
-                f"later version has, and then exclude it with --since. {IF_FILES_ARE_SHARED}."
-            )
-        if counts["skipped"]:
-            yield (
-                f"{counted(counts['skipped'], 'was', 'were')} given up when only partly loaded. Fix: continue a "
-                f"skipped file with `{suggest('inbox rerun --id ID')}`. If you have started over, exclude the old "
-                "file with --since. Deleting it removes it from this list only if the bucket isn't versioned."
-            )
-        if counts["changed"]:
-            yield (
-                f"{counted(counts['changed'], 'has', 'have')} different content from what was loaded or skipped "
-                "under that name. Fix: to keep a completed load, remove the upload's message with "
-                f"`claim-check dlq delete`. Otherwise, {START_FILE_OVER}."
-            )
-        if counts["archived"]:
-            yield (
-                f"{counted(counts['archived'], 'is', 'are')} archived and cannot be read. Fix: list them with "
-                "--reveal, restore them with `aws s3api restore-object`, and run this command again when the restores "
-                "have finished."
-            )
+    def _not_enqueued(self) -> Iterator[Note[Finding]]:
+        if unfinished := self.counts["unfinished"]:
+            command = suggest("inbox list", consumer=self._run.settings.service)
+            yield Note(Finding.UNFINISHED, count=unfinished, command=command)
+        if self._has_unfinished_upload:
+            yield Note(Finding.UPLOAD_WOULD_REPEAT)
+        for state, code in _PROBLEMS.items():
+            if self.counts[state]:
+                yield Note(code, count=self.counts[state])
         if self._held_back:
-            yield f"{counted(self._held_back, 'was', 'were')} held back, and may have been loaded; see the warning."
-        if too_old := counts["tooOld"] - self._held_back:
-            yield (
-                f"{counted(too_old, 'was', 'were')} written before {remembered_since} and left out, because "
-                "the inbox does not remember files that old. Fix: if load_from was first deployed for their location "
-                "after that, select it with --prefix, and pass the time as --loading-since; otherwise exclude older "
-                "files with --since."
-            )
+            yield Note(Finding.HELD_BACK, count=self._held_back)
+        if too_old := self.counts["tooOld"] - self._held_back:
+            yield Note(Finding.TOO_OLD, count=too_old, since=self._run.remembered_since())
+
+    def _about_forgotten(self) -> Iterator[Note[Risk]]:
+        if self._forgotten:
+            yield Note(Risk.FORGOTTEN, count=self._forgotten)
 
 
 def _has_fair_queues(settings: ConsumerSettings) -> bool:

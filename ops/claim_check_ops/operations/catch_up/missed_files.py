@@ -40,8 +40,8 @@ from claim_check.runtime import Retry
 from claim_check.settings import DEDUPLICATING_MODES
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS
-from claim_check_ops.operations.events.advice import IF_FILES_ARE_SHARED
-from claim_check_ops.shell.text import iso
+from claim_check_ops.operations.catch_up.wording import BadStart, Risk
+from claim_check_ops.operations.notes import Note
 
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
@@ -72,12 +72,6 @@ _NOTIFICATION_SECONDS: Final = 300
 """The longest expected delay between an upload and its inbox row, if the location has no backlog."""
 
 _PARALLEL_HEADS: Final = 10
-
-_UPLOAD_AGAIN: Final = f"upload the old files that you need again. {IF_FILES_ARE_SHARED}"
-_SEVERAL_LOCATIONS: Final = (
-    "Warning: --loading-since applies to {} locations. If one of them was deployed earlier and its rows have expired, "
-    "its old files are loaded again. Fix: unless you deployed them together, select one with --prefix."
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,7 +199,7 @@ class CatchUp:
     queue_created_at: Callable[[], float] = lambda: 0.0
     former_retention: Callable[[], float] | None = None
     has_fair_queues: Callable[[], bool] = lambda: False
-    on_warning: Callable[[str], None] = lambda _: None
+    on_warning: Callable[[Note[Risk]], None] = lambda _: None
     _rows: dict[DropLocation, LocationRows] = field(default_factory=dict, init=False)
 
     def pages(self) -> Iterator[list[File]]:
@@ -311,30 +305,17 @@ class CatchUp:
         if self.loading_since is None:
             return
         if self.loading_since > self.runtime.now():
-            raise InvalidSetting(
-                "--loading-since: is in the future. Fix: pass the time when load_from was first deployed; without an "
-                "offset it is in UTC"
-            )
+            raise _invalid(BadStart.IN_FUTURE)
         if self.loading_since < self.remembered_since():
-            raise InvalidSetting(
-                f"--loading-since: the inbox only remembers files since {iso(self.remembered_since())}, so "
-                f"older ones may have been loaded. Fix: leave it out, and {_UPLOAD_AGAIN}"
-            )
+            raise _invalid(BadStart.TOO_EARLY, since=self.remembered_since())
         if len(locations) > 1 and any(self.first_row_at(location) is not None for location in locations):
             prefixes = ", ".join(sorted({repr(location.prefix) for location in locations}))
-            raise InvalidSetting(
-                f"--loading-since: would apply to {len(locations)} locations, and load the old files of those that "
-                f"were deployed earlier again. Fix: select one with --prefix ({prefixes}); if a prefix cannot tell "
-                f"them apart, {_UPLOAD_AGAIN}"
-            )
+            raise _invalid(BadStart.SEVERAL_LOCATIONS, count=len(locations), prefixes=prefixes)
         if len(locations) > 1:
-            self.on_warning(_SEVERAL_LOCATIONS.format(len(locations)))
+            self.on_warning(Note(Risk.SEVERAL_LOCATIONS, count=len(locations)))
         first_row_at = self.first_row_at(locations[0])
         if first_row_at is not None and first_row_at < self.loading_since - _MARGIN_SECONDS:
-            raise InvalidSetting(
-                f"--loading-since: a file of this location was already received at {iso(first_row_at)}. Fix: "
-                "pass the time when load_from was first deployed for it"
-            )
+            raise _invalid(BadStart.TOO_LATE, first=first_row_at)
 
     def _locations(self) -> list[DropLocation]:
         name = self.settings.service or self.settings.consumer
@@ -455,6 +436,10 @@ class CatchUp:
             return file.state == "skipped"
         is_recent = self._would_have_row(file.written_at) and file.written_at >= (self.loading_since or 0)
         return is_recent and file.claim.content_length > 0
+
+
+def _invalid(code: BadStart, **facts: object) -> InvalidSetting:
+    return InvalidSetting(str(Note(code, **facts)))
 
 
 def _is_selected(version: Mapping[str, Any], location: DropLocation, after: float | None) -> bool:
