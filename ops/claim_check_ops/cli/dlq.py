@@ -37,6 +37,7 @@ from claim_check_ops.operations.dlq.listing import (
     several_consumers,
     show_message,
     suggests_replace,
+    why_it_stays,
 )
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
@@ -442,7 +443,7 @@ def _next_commands(dlq: DeadLetterQueue, step: Planned) -> Iterator[str]:
     if is_readable:
         yield from offer(*views.log_advice(dlq, message))
     if step.action == "stay":
-        yield step.why_it_stays
+        yield why_it_stays(step)
     elif step.action == "send" and step.is_about_uploads:
         yield f"Before you redrive it: {step.text}."
     if is_readable:
@@ -797,7 +798,7 @@ def replace_(
             warnings = [f"WARNING: {text}" for text in replacement.warnings]
             if dry_run:
                 start = "Nothing was changed. To replace the file, add --go."
-                terminal.show(document, table, *replacement.consequences(), *warnings, start, as_json=as_json)
+                terminal.show(document, table, *map(str, replacement.consequences()), *warnings, start, as_json=as_json)
                 return
             for warning in warnings:  # before the upload, so that the operator can still interrupt it
                 terminal.warn(warning)

@@ -21,9 +21,9 @@ from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Confirmed, ConfirmedPlanner, Plan, plan_document
 from claim_check_ops.operations.dlq.redrive import plan as plan_redrive
-from claim_check_ops.operations.dlq.report import CAME_BACK
 from claim_check_ops.operations.dlq.sending import RedriveOptions
 from claim_check_ops.operations.dlq.views import headline
+from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.options import MIN_RATE, parse_bytes_per_second
 from claim_check_ops.shell.text import common_text
@@ -104,7 +104,7 @@ def redrive() -> Response:
 def progress() -> str:
     redrive = receiver().redrives.get(required("run")) or abort(HTTPStatus.NOT_FOUND)
     running = redrive.is_alive()  # before the report is read, as it may end in between
-    stayed = [one for one in redrive.report.stayed if one.code != CAME_BACK] if redrive.report else []
+    stayed = [one for one in redrive.report.stayed if one.why.code is not Why.CAME_BACK] if redrive.report else []
     return render_template(
         "progress.html", settings=redrive.plan.dlq.settings, redrive=redrive, running=running, stayed=stayed
     )

@@ -1,5 +1,7 @@
 """Lists, exports, redrives, replaces, and deletes dead-lettered messages. Start at `queue`, and then read `redrive`.
 
+The modules that decide, such as `planner`, report codes and facts. `wording` has the sentence for each code.
+
 To read dead letters from another operation, call `queue.DeadLetterQueue.sample`. SQS can't show a message without
 hiding it from other readers, so every read releases what it doesn't delete.
 

@@ -18,19 +18,20 @@ from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.discovery.catalog import UNNAMED, discover
 from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.inventory import NoDeployment
-from claim_check_ops.operations.dlq.planner import (
-    ALREADY_COMPLETED,
-    REPLACED,
-    ROW_EXPIRED,
-    Planned,
-    RedrivePlanner,
-    why_obsolete,
-)
+from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner, why_obsolete
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Observer, Sample, find_dlq
 from claim_check_ops.operations.dlq.replacement import may_need_another_file
 from claim_check_ops.operations.dlq.selecting import check_other_tenants, messages_with_id
-from claim_check_ops.operations.dlq.uploads import LOAD_GIVEN_UP, NEWER_UPLOAD, SUPERSEDED, is_by_name
+from claim_check_ops.operations.dlq.uploads import is_by_name
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, Document, days_left, details, files_of, message_document
+from claim_check_ops.operations.dlq.wording import (
+    ALREADY_COMPLETED,
+    LOAD_GIVEN_UP,
+    NEWER_UPLOAD,
+    REPLACED,
+    ROW_EXPIRED,
+    Why,
+)
 from claim_check_ops.operations.events.advice import LOADED_TWICE, UPLOAD_AGAIN, committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
 from claim_check_ops.operations.events.selection import Selection
@@ -276,7 +277,7 @@ class Groups:
             selection = {"reason": first.reason, **location, "cause": first.cause}
             selected = [word for name, value in selection.items() for word in (f"--{name}", value)]
             selected += filters
-            superseded = {step.message.id for step in planned if step.code == SUPERSEDED}
+            superseded = {step.message.id for step in planned if step.why.code is Why.SUPERSEDED}
             is_obsolete = len(superseded) + group.obsolete_codes.total() == group.types.total()
             explained = {step.message.id for step in planned if step.is_about_uploads}
             positions = [] if is_obsolete else list(group.committed_items.values())
@@ -381,6 +382,10 @@ def _with_checked_payloads(
         if check.state == "missing":
             changes[message.id] |= {"retentionLeftDays": 0.0, "payloadMissing": True}
     return [document | changes.get(document["sqsMessageId"], {}) for document in documents]
+
+
+def why_it_stays(step: Planned) -> str:
+    return f"{'A redrive holds it back' if step.must_be_named else 'It cannot be redriven'}: {step.text}."
 
 
 def file_is_at_fault(document: Document) -> bool:

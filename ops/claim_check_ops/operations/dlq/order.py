@@ -5,29 +5,26 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from claim_check.inbox.rows import InboxRow
 from claim_check.messages.delivery import is_fifo, queue_name
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.wording import Order, Why
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import counted
-
-GROUP_WAITS: Final = ("GroupWaits", "an earlier message in its group was not sent")
-OVERTAKES_DEAD_LETTERS: Final = "An event that you send overtakes earlier ones of its group that stay dead-lettered."
 
 
 def with_waiting_groups(planned: Iterable[Planned], *, fifo: bool) -> list[Planned]:
     """Make the messages stay whose FIFO group is blocked by an earlier message, as they do in a real redrive."""
-    code, text = GROUP_WAITS
     blocked = set[str | None]()
     steps = []
     for step in planned:
         group = step.message.delivery.group_id
         must_wait = step.action == "send" and group in blocked
-        steps.append(replace(step, action="stay", code=code, text=text) if must_wait else step)
+        steps.append(replace(step, action="stay", why=Note(Why.GROUP_WAITS)) if must_wait else step)
         if fifo and step.blocks_group:
             blocked.add(group)
     return steps
@@ -124,8 +121,8 @@ def out_of_order(
     return overtaking([Place.of(message, retry_for=retry_for) for message in messages], sent) if sent else []
 
 
-def how_to_keep_order(step: Planned, dlq: DeadLetterQueue, *, with_go: bool) -> str:
-    """Return sentences to append to a canary's failure, about sending it ahead of its FIFO group, if it has one.
+def how_to_keep_order(step: Planned, dlq: DeadLetterQueue, *, with_go: bool) -> Note[Order] | None:
+    """Return how to send a failed canary ahead of its FIFO group, if it has one.
 
     SQS returns only a group's first ten messages, so the advice prefers the copy in the inbox.
     """
@@ -133,36 +130,22 @@ def how_to_keep_order(step: Planned, dlq: DeadLetterQueue, *, with_go: bool) -> 
     settings = dlq.settings
     is_own = step.destination is not None and step.destination.name == queue_name(settings.queue_url)
     if not (can_lose_order(dlq) and is_own and canary.event_id and canary.known_tenant):
-        return ""
+        return None
     lacks_copy = canary.row is not None and canary.row.is_dead_letter and not canary.row.kept_message.is_readable
-    verb = "inbox rerun"
-    caveat = ""
+    code, verb = Order.RERUN_THE_CANARY, "inbox rerun"
     if lacks_copy or not settings.keep_messages:
-        verb = "dlq redrive"
-        caveat = ". If ten or more of its group are ahead of it, SQS won't return it, so publish it again instead"
+        code, verb = Order.REDRIVE_THE_CANARY, "dlq redrive"
     command = suggest(verb, id=canary.event_id, tenant=canary.known_tenant, consumer=settings.service, go=with_go)
-    return (
-        ". If it is dead-lettered again, it moves to the end of its FIFO group. To keep the order, send it with "
-        f"`{command}` before you continue, but after any earlier canary of that group{caveat}"
-    )
+    return Note(code, command=command)
 
 
-def order_warning(ahead: Sequence[str]) -> str:
-    if not ahead:
-        return ""
-    return (
-        f"{counted(len(ahead), 'message')} would be processed out of order, because earlier messages in the same FIFO "
-        "group stay dead-lettered, or failed again and moved to its end. To keep the order, correct every cause, and "
-        "redrive the whole group together, without filters such as --reason. Before that, send any message that "
-        "failed again, with --id."
-    )
-
-
-def overwrite_warning(dlq: DeadLetterQueue, planned: Iterable[Planned]) -> str:
+def order_warnings(dlq: DeadLetterQueue, planned: Iterable[Planned], ahead: Sequence[str] = ()) -> list[Note[Order]]:
+    """Return what a plan would do to its FIFO groups. ``ahead`` is the result of `out_of_order`."""
+    warnings = [Note(Order.OUT_OF_ORDER, count=len(ahead))] if ahead else []
     queues = (step.destination for step in planned if step.action == "send")
     if dlq.ingest is None and any(queue and queue.fifo for queue in queues):  # an ingest ignores outdated notifications
-        return "Each message joins the end of its FIFO group, so it can overwrite what later events have written."
-    return ""
+        warnings.append(Note(Order.JOINS_THE_END))
+    return warnings
 
 
 def _is_obsolete(message: DeadLetteredMessage) -> bool:

@@ -17,73 +17,27 @@ from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.operations.dlq import uploads
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-from claim_check_ops.operations.events.advice import NEW_IDENTITY
+from claim_check_ops.operations.dlq.wording import PAYLOAD_ARCHIVED, ROW_EXPIRED, Why, public_code
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck, PayloadState
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import Queue, find_queue, location
-from claim_check_ops.shell.suggestions import suggest
 
 Action = Literal["send", "stay", "done"]
 """The action that a redrive takes for a message. ``done`` means that it's obsolete, and is deleted unsent."""
 
-ROW_EXPIRED: Final = "RowExpired"
-ALREADY_COMPLETED: Final = "AlreadyCompleted"
-REPLACED: Final = "Replaced"
-_PAYLOAD_ARCHIVED: Final = "PayloadArchived"
-
-MAY_BE_REPEATED: Final = (
-    "it has no inbox row, and is old enough for one to have expired before the retention was extended. "
-    "Anything that it has committed would be applied again"
-)
-
-_RESTORE: Final = "restore it with `claim-check dlq replace`"
-
-_REUSED_ID: Final = (
-    f"If this is a new event that reuses the ID, publish it {NEW_IDENTITY}, and then delete this message. It is then "
-    "processed in addition to the first event"
-)
-
-_NO_SOURCE_QUEUE: Final = (
-    "the queue it came from is unknown or has another dead-letter queue; name a queue with --to in "
-    "`claim-check dlq redrive`"
-)
-_NO_GROUP: Final = "it has no message group, so a FIFO queue can't take it; publish its content with a group"
-
-_PAYLOAD_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
-    "missing": (ErrorCode.MISSING_PAYLOAD, f"its payload no longer exists; {_RESTORE}"),
-    "archived": (
-        _PAYLOAD_ARCHIVED,
-        "S3 has archived its object; restore it with `aws s3api restore-object`, and wait for the restore to finish",
-    ),
-    "key unusable": (
-        ErrorCode.ACCESS_DENIED,
-        "its payload's KMS key is disabled or pending deletion; cancel any deletion, and enable the key",
-    ),
-    "denied": (ErrorCode.ACCESS_DENIED, "S3 denies you access to its payload; fix the policy or the key"),
-    "role denied": (
-        ErrorCode.ACCESS_DENIED,
-        (
-            "the consumer's role may not read its payload; if a bucket policy allows it, use --no-check-role with "
-            "`claim-check dlq redrive`"
-        ),
-    ),
-    "size differs": ("SizeDiffers", f"the size of its payload has changed; {_RESTORE}"),
-    "hash differs": (ErrorCode.CHECKSUM_MISMATCH, f"its payload is not what was published; {_RESTORE}"),
-    "unknown": (ErrorCode.UNAVAILABLE, "S3 did not respond; try again"),
-    "untrusted": (ErrorCode.UNTRUSTED_REFERENCE, "its payload is in a location that the consumer does not trust"),
+_PAYLOAD_PROBLEMS: Final[dict[PayloadState, Why]] = {
+    "missing": Why.PAYLOAD_MISSING,
+    "archived": Why.ARCHIVED,
+    "key unusable": Why.KEY_UNUSABLE,
+    "denied": Why.OPERATOR_DENIED,
+    "role denied": Why.ROLE_DENIED,
+    "size differs": Why.SIZE_CHANGED,
+    "hash differs": Why.CONTENT_CHANGED,
+    "unknown": Why.S3_UNAVAILABLE,
+    "untrusted": Why.UNTRUSTED,
 }
-_FILE_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
-    **_PAYLOAD_PROBLEMS,
-    "missing": (
-        ErrorCode.MISSING_PAYLOAD,
-        (
-            "its file was overwritten or deleted. If a newer upload corrects it, follow "
-            f"docs/runbook.md#missingpayload, which says whether to undo its committed items. Otherwise, {_RESTORE}. "
-            'Unless load_from has once_per="name", another upload repeats whatever this one has committed'
-        ),
-    ),
-}
-_DECODED_AGAIN: Final = "DecodedAgain"
-_TEMPORARY: Final = frozenset({ErrorCode.ACCESS_DENIED, ErrorCode.UNAVAILABLE, ROW_EXPIRED, _PAYLOAD_ARCHIVED})
+_NO_OBSTACLE: Final = Note(Why.NO_OBSTACLE)
+_TEMPORARY: Final = frozenset({ErrorCode.ACCESS_DENIED, ErrorCode.UNAVAILABLE, ROW_EXPIRED, PAYLOAD_ARCHIVED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,8 +45,7 @@ class Planned:
     message: DeadLetteredMessage
     action: Action
     destination: Queue | None = None
-    code: str = ""
-    text: str = ""
+    why: Note[Why] = _NO_OBSTACLE
     is_about_uploads: bool = False
     """Whether the action is due to another upload of the same file. If so, ``dlq replace`` isn't suggested."""
     must_be_named: bool = False
@@ -103,13 +56,17 @@ class Planned:
     """Whether the message goes to a queue that the consumer's inbox knows nothing about."""
 
     @property
-    def why_it_stays(self) -> str:
-        return f"{'A redrive holds it back' if self.must_be_named else 'It cannot be redriven'}: {self.text}."
+    def code(self) -> str:
+        return public_code(self.why)
+
+    @property
+    def text(self) -> str:
+        return str(self.why)
 
     @property
     def inbox_key(self) -> str | None:
         """The key of the row that will show the redrive's outcome, or None if no known row will."""
-        return None if self.code == _DECODED_AGAIN or self.is_for_another_reader else self.message.inbox_key
+        return None if self.why.code is Why.DECODED_AGAIN or self.is_for_another_reader else self.message.inbox_key
 
     @property
     def stays_for_good(self) -> bool:
@@ -167,14 +124,13 @@ class RedrivePlanner:
             None if step.action == "done" or step.message.replaced else uploads.verdict_on(self._dlq, step.message)
         )
         if verdict is not None and verdict.if_named and step.message.ids & self._named_ids:
-            verdict = uploads.Verdict("send", verdict.code, verdict.if_named)
+            verdict = uploads.Verdict("send", verdict.if_named)
         if verdict is None or (verdict.action == "send" and step.action == "stay"):
             return step
         return replace(
             step,
             action=verdict.action,
-            code=verdict.code,
-            text=verdict.text,
+            why=verdict.why,
             is_about_uploads=True,
             must_be_named=bool(verdict.if_named) and step.action == "send",
         )
@@ -226,58 +182,43 @@ class RedrivePlanner:
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         destination = self._destination(message)
         if message.row is not None and (error := message.row.version_error):
-            return Planned(message, "stay", destination, error.code, str(error))
+            return Planned(message, "stay", destination, Note(Why.ROW_UNREADABLE, error=error))
         if settled := _settled_by_inbox(message, destination):
             return settled
         if destination is not None and _depends_on_decoder(message):
-            text = "the consumer's decoder reads it again, so neither its payload nor its completion can be checked"
-            return Planned(message, "send", destination, _DECODED_AGAIN, text)
+            return Planned(message, "send", destination, Note(Why.DECODED_AGAIN))
         if problem := self._problem(message, payload, destination):
-            return Planned(message, "stay", destination, *problem)
+            return Planned(message, "stay", destination, problem)
         return self._decide_sendable(message, payload, destination)
 
     def _decide_sendable(
         self, message: DeadLetteredMessage, payload: PayloadCheck, destination: Queue | None
     ) -> Planned:
         if self.may_have_lost_row(message):
-            return self._only_if_named(message, destination)
+            if message.ids & self._named_ids:
+                return Planned(message, "send", destination, Note(Why.SENT_WITHOUT_ROW))
+            return Planned(message, "stay", destination, Note(Why.ROW_MAY_HAVE_EXPIRED), must_be_named=True)
         if payload.state == "not checked":
-            text = "S3 denies you access to its payload, so it could not be checked"
-            return Planned(message, "send", destination, "NotChecked", text)
+            return Planned(message, "send", destination, Note(Why.NOT_CHECKED))
         return Planned(message, "send", destination)
-
-    def _only_if_named(self, message: DeadLetteredMessage, destination: Queue | None) -> Planned:
-        if message.ids & self._named_ids:
-            return Planned(message, "send", destination, ROW_EXPIRED, MAY_BE_REPEATED)
-        text = f"{MAY_BE_REPEATED}. Once none of its data is in your tables, run `{suggest('dlq redrive --id ID')}`"
-        return Planned(message, "stay", destination, ROW_EXPIRED, text, must_be_named=True)
 
     def _problem(
         self, message: DeadLetteredMessage, payload: PayloadCheck, destination: Queue | None
-    ) -> tuple[str, str] | None:
+    ) -> Note[Why] | None:
         if message.is_conflict and not uploads.may_take_over(self._dlq.settings, message):
-            text = "a different event has the same idempotency key, so the consumer would dead-letter it again"
-            if message.row is not None and not message.row.is_completed:
-                text += ". To correct the file of that event, use `claim-check dlq replace`"
-            if not message.of_files:  # a dropped file has no ID to choose
-                text += f". {_REUSED_ID}"
-            return ErrorCode.CONFLICT, text
+            return Note(Why.CONFLICT)
         if message.refusal is not None:
-            return message.refusal.code, f"the consumer rejects it ({message.refusal})"
-        problems = _FILE_PROBLEMS if message.of_files else _PAYLOAD_PROBLEMS
-        if payload.state in problems:
-            return problems[payload.state]
+            return Note(Why.REJECTED, error=message.refusal)
+        if payload.state in _PAYLOAD_PROBLEMS:
+            is_missing_file = payload.state == "missing" and message.of_files
+            return Note(Why.FILE_MISSING if is_missing_file else _PAYLOAD_PROBLEMS[payload.state])
         if destination is None:
-            return "NoDestination", _NO_SOURCE_QUEUE if self._named is None else _NO_GROUP
+            return Note(Why.NO_SOURCE_QUEUE if self._named is None else Why.NO_GROUP)
         needed = self._queued_seconds(destination)
         left = self._expires_at(message, payload) - self._dlq.runtime.now()
-        if message.claim is None or left >= needed:
-            return None
-        text = (
-            f"its payload expires in {left / DAY_SECONDS:.1f} days, but a redriven message can stay queued for "
-            f"{needed / DAY_SECONDS:.1f} days; save it with `claim-check dlq export`, and {_RESTORE}"
-        )
-        return "ShortLived", text
+        if message.claim is not None and left < needed:
+            return Note(Why.EXPIRES_SOON, days_left=left / DAY_SECONDS, days=needed / DAY_SECONDS)
+        return None
 
     def _queued_seconds(self, destination: Queue) -> int:
         queues = {queue.arn: queue for queue in (destination, self.queue)}
@@ -329,18 +270,12 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
     if row is None or message.origin != "own":
         return None
     if message.replaced and not row.is_completed:
-        text = (
-            "its event has another file and is not finished; if no other message is left, "
-            "repeat `claim-check dlq replace`"
-        )
-        return Planned(message, "stay", destination, "BeingReplaced", text)
+        return Planned(message, "stay", destination, Note(Why.BEING_REPLACED))
     if message.replaced:
-        return Planned(message, "done", destination, REPLACED, "its event's file has been replaced")
+        return Planned(message, "done", destination, Note(Why.FILE_REPLACED))
     if row.is_completed and not message.is_conflict:
-        text = (
-            f"its event was {row.status.name.lower()}" if row.is_skipped_or_erased else "its event is already completed"
-        )
-        return Planned(message, "done", destination, ALREADY_COMPLETED, text)
+        code = Why.SKIPPED_OR_ERASED if row.is_skipped_or_erased else Why.COMPLETED
+        return Planned(message, "done", destination, Note(code, status=row.status.name.lower()))
     return None
 
 

@@ -15,15 +15,17 @@ from functools import partial
 from typing import Final, NamedTuple, Self, TypeAlias
 
 from claim_check_ops.operations.dlq.announcement import Announcement, Stopped
-from claim_check_ops.operations.dlq.order import order_warning, out_of_order, overwrite_warning, with_waiting_groups
+from claim_check_ops.operations.dlq.order import order_warnings, out_of_order, with_waiting_groups
 from claim_check_ops.operations.dlq.pace import Limit
-from claim_check_ops.operations.dlq.planner import ROW_EXPIRED, Action, Planned, RedrivePlanner
+from claim_check_ops.operations.dlq.planner import Action, Planned, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample, Visit, without_body
 from claim_check_ops.operations.dlq.report import Report
 from claim_check_ops.operations.dlq.selecting import checked_selection, ids_of, no_match, unambiguous, unmatched_ids
 from claim_check_ops.operations.dlq.sending import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.operations.dlq.views import Document, Verb
+from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.text import counted, format_duration, format_size
 
 DEFAULT_RATE: Final = 10.0
@@ -100,7 +102,7 @@ class ConfirmedPlanner(RedrivePlanner):
         if step.action == "done" and identity in self._preview.to_delete:
             return step
         code = self._preview.to_leave.get(identity, "Changed")  # the code decides whether its FIFO group waits
-        return replace(step, action="stay", code=code, text="its state has changed since the preview; preview it again")
+        return replace(step, action="stay", why=Note(Why.CHANGED_SINCE_PREVIEW, previewed=code))
 
 
 class Plan:
@@ -133,7 +135,7 @@ class Plan:
             sample=sample,
             steps=steps,
             out_of_order=ahead,
-            fifo_warnings=list(filter(None, [order_warning(ahead), overwrite_warning(self.dlq, steps)])),
+            fifo_warnings=list(map(str, order_warnings(self.dlq, steps, ahead))),
             unmatched_ids=unmatched_ids(self.dlq.observer, selection, self._seen_ids, is_partial=sample.is_partial),
             has_claims=any(message.claim for message in selected),
         )
@@ -198,15 +200,16 @@ class Plan:
     def _note(self, steps: Sequence[Planned]) -> None:
         self._seen_ids |= ids_of(step.message for step in steps).intersection(self.options.selection.ids)
         for step in steps:
-            if step.action == "send" and step.code == ROW_EXPIRED:
+            if step.why.code is Why.SENT_WITHOUT_ROW:
                 self._warn(f"You named {step.message.event_id}, but {step.text}.")
 
     def _note_before_sending(self, steps: Sequence[Planned]) -> None:
         self._note(steps)
-        self._warn(overwrite_warning(self.dlq, steps))
+        for warning in order_warnings(self.dlq, steps):
+            self._warn(str(warning))
 
     def _warn(self, warning: str) -> None:
-        if warning and warning not in self.warnings:
+        if warning not in self.warnings:
             self.warnings.append(warning)
             self.dlq.observer.warn(f"Warning: {warning}")
 

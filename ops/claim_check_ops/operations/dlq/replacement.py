@@ -62,18 +62,18 @@ from claim_check.spec.wire_format import (
     REPLACEMENT,
     is_webhook_delivery,
 )
-from claim_check_ops.operations.dlq.order import OVERTAKES_DEAD_LETTERS
-from claim_check_ops.operations.dlq.planner import MAY_BE_REPEATED, RedrivePlanner
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Observer, Sample, Source
 from claim_check_ops.operations.dlq.selecting import messages_with_id, require_certain_tenant
 from claim_check_ops.operations.dlq.sending import SEND_RETRY
-from claim_check_ops.operations.dlq.uploads import current_upload, described, dropped_original
-from claim_check_ops.operations.events.advice import ITEMS_ARE_NOT_ROWS, ONLY_HERE, committed_items, how_to_finish
+from claim_check_ops.operations.dlq.uploads import current_upload, dropped_original, progress_of
+from claim_check_ops.operations.dlq.wording import Caution, Obstacle, Order
+from claim_check_ops.operations.events.advice import committed_items, how_to_finish
 from claim_check_ops.operations.events.attempts import Baseline, has_failed_since
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, redacted
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import counted, format_size
 
 Outcome = Literal["completed", "loading", "waiting", "retrying", "dead-lettered", "overtaken", "skipped", "erased"]
 """The outcome of a replacement.
@@ -100,8 +100,6 @@ _OF_POINTERS: Final = FOREIGN_ATTRIBUTES | {ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NOD
 
 _USUAL_SHARE: Final = 0.9
 """A new file that is smaller than this fraction of the old one gets a warning, since corrections rarely are."""
-
-_TWICE: Final = "If it is a correction of this file, continuing applies its rows twice."
 
 
 class Unfinished(ClaimCheckError):
@@ -185,7 +183,7 @@ class Replacement:
         self.row = message.row or dlq.inbox_changes.unreceived_row(old, message.delivery)
         self.is_dropped = dropped_original(message.delivery, old, dlq.settings) is not None
         self.is_received = self._is_received(now)
-        self.warnings: list[str] = []
+        self.warnings: list[Note[Caution]] = []
         if not self.is_received:
             _check_row(self.row, message, self.new, now=now)
             _check_accepted(dlq, _with_envelope(message.delivery, old, self.new, bucket=writer.bucket), self.new)
@@ -230,34 +228,27 @@ class Replacement:
             "committedItems": committed_items(self.row),
             "payloadBytes": event.payload.content_length,
             "contentType": event.payload.content_type,
-            "warnings": self.warnings,
+            "warnings": list(map(str, self.warnings)),
         }
 
-    def consequences(self) -> Iterator[str]:
+    def consequences(self) -> Iterator[Note[Caution | Order]]:
         if self.is_received:
-            yield "The consumer has already received this file, so only the old message would be deleted."
+            yield Note(Caution.ALREADY_RECEIVED)
             return
         if self.row.event_fingerprint == self.new.fingerprint:
-            yield "The file has the content that the inbox expects for this event."
+            yield Note(Caution.EXPECTED_CONTENT)
         elif items := committed_items(self.row):
-            yield (
-                f"The load resumes if the new file begins with the same {counted(items, 'item')}. Only the consumer "
-                "can check that; if they differ, it writes nothing and dead-letters the event again."
-            )
-            yield "Data that apply() takes from outside its items, such as a document's header, is not compared."
+            yield Note(Caution.LOAD_RESUMES, items=items)
+            yield Note(Caution.ONLY_ITEMS_COMPARED)
         if self.is_dropped:
-            yield (
-                "Your handler reads the new file, but message.payload still names the dropped one, which is not "
-                "changed."
-            )
+            yield Note(Caution.DROPPED_FILE_STAYS)
         elif isinstance(self.old.payload, Inline):
-            export = suggest("dlq export", self.message.id, "FOLDER")
-            yield f"The old payload is deleted with its message. To keep it, run `{export}` first."
+            yield Note(Caution.OLD_PAYLOAD_DELETED, command=suggest("dlq export", self.message.id, "FOLDER"))
         else:
-            yield "The old object stays in S3 until it expires. From now on, the event uses the new file."
+            yield Note(Caution.OLD_OBJECT_STAYS)
         if self.message.delivery.sequence_number is not None:
-            yield "The event is processed after the messages already queued in its group."
-            yield OVERTAKES_DEAD_LETTERS
+            yield Note(Caution.QUEUED_LAST)
+            yield Note(Order.OVERTAKES_DEAD_LETTERS)
 
     def run(self, *, settle_seconds: float, on_step: Callable[[str], object] = lambda _: None) -> Result:
         """Replace the file, and wait up to ``settle_seconds`` for the outcome."""
@@ -458,8 +449,8 @@ def _outgoing(delivery: Delivery, queue: Queue, *, reason: str, token: str, now:
 # --- What prevents a replacement -------------------------------------------------------------------------------------
 
 
-def _cannot(problem: str, fix: str) -> InvalidSetting:
-    return InvalidSetting(f"The file cannot be replaced: {problem}. Fix: {fix}")
+def _cannot(obstacle: Obstacle, **facts: object) -> InvalidSetting:
+    return InvalidSetting(str(Note(obstacle, **facts)))
 
 
 def _messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
@@ -469,55 +460,32 @@ def _messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLet
     """
     if len({message.inbox_key or message.id for message in named}) > 1:
         choices = ", ".join(f"{message.id} (tenant {message.tenant_id}, {message.reason})" for message in named)
-        raise _cannot(f"{len(named)} messages of different events have this ID", f"name one of these: {choices}")
+        raise _cannot(Obstacle.SEVERAL_EVENTS, count=len(named), choices=choices)
     own = [message for message in named if message.origin == "own"]
     if not own:
-        raise _cannot(
-            "the message may not be from this consumer's queue",
-            "choose its consumer with --consumer, or redrive it with --to, and replace the file if it fails again",
-        )
+        raise _cannot(Obstacle.OTHER_QUEUE)
     accepted = [message for message in own if message.replaced or not message.is_conflict]
     if not accepted:
-        raise _cannot(
-            "the message was rejected because the inbox already has other content under its ID",
-            "name the event's own dead-lettered message. If that was deleted, the original event must be sent again: "
-            f"{how_to_finish(own[0].row)}. If it is dead-lettered, run this command again",
-        )
+        raise _cannot(Obstacle.CONFLICT, remedy=how_to_finish(own[0].row))
     return sorted(accepted, key=lambda message: (message.replaced, -message.dead_lettered_at))
 
 
 def _checked_event(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Envelope:
     """Return a dead-lettered message's event, or raise `InvalidSetting` if replacing the event's file can't help."""
     if dlq.ingest is not None:
-        raise _cannot("an ingest has notifications, not payloads", "upload the corrected object to its bucket")
+        raise _cannot(Obstacle.INGEST)
     refusal = message.refusal
     if isinstance(refusal, Stale) and message.row is None:
-        raise _cannot(
-            "the event is so old that the inbox no longer knows whether it was processed",
-            f"check which of its data is in your tables, and send the rest as a new event, {ONLY_HERE}",
-        )
+        raise _cannot(Obstacle.STALE)
     if refusal is not None and not isinstance(refusal, Stale):
-        raise _cannot(
-            f"the consumer rejects the message whatever its file is ({refusal.code}: {refusal})",
-            "change the consumer's settings and redrive it, or correct the producer",
-        )
+        raise _cannot(Obstacle.REJECTED, error=refusal)
     event = message.envelope
     if event is None:
-        raise _cannot(
-            "SQS moved the message before the consumer recorded which event it is",
-            "redrive it, and replace the file if it is dead-lettered again",
-        )
+        raise _cannot(Obstacle.NOT_DECODED)
     if is_webhook_delivery(event.message_id, event.idempotency_key, event.domain_ref):
-        raise _cannot(
-            "it is the delivery to one webhook endpoint, and the others have received the original",
-            "publish a new event with the correction, which every endpoint will receive",
-        )
+        raise _cannot(Obstacle.WEBHOOK)
     if dlq.settings.payload_access == "none" and dropped_original(message.delivery, event, dlq.settings):
-        raise _cannot(
-            "this consumer opens no payloads, so its handler would still read the dropped file",
-            "drop the corrected file as a new event, and delete this message. Any other consumer of those files "
-            "will load it too",
-        )
+        raise _cannot(Obstacle.OPENS_NO_PAYLOADS)
     return event
 
 
@@ -535,96 +503,64 @@ def _check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, no
     if error := row.version_error:
         raise error
     if row.status is Status.ERASED:
-        raise _cannot("the event was erased", f"delete the message with `{suggest('dlq delete', id=message.id)}`")
+        raise _cannot(Obstacle.ERASED, command=suggest("dlq delete", id=message.id))
     if row.status is Status.SKIPPED:
-        raise _cannot(
-            "the event was skipped",
-            f"reopen it with `{suggest('inbox rerun --id ID')}`, and replace the file once it is dead-lettered",
-        )
+        raise _cannot(Obstacle.SKIPPED)
     if row.is_completed:
-        raise _cannot(
-            "the event is already completed",
-            f"remove the message with `{suggest('dlq redrive', id=message.id)}`. Sending the file as a new event "
-            "would process it again",
-        )
+        raise _cannot(Obstacle.COMPLETED, command=suggest("dlq redrive", id=message.id))
     if row.lease_until > now or (message.replaced and _is_in_the_queue(row, now)):
-        raise _cannot("the event is being processed", "wait until it is completed or dead-lettered again")
+        raise _cannot(Obstacle.IN_PROGRESS)
     position = row.position
     is_same_type = message.envelope is not None and message.envelope.payload.content_type == new.payload.content_type
     if position.loops and not is_of_load(position) and not (is_same_type and new.fingerprint == row.event_fingerprint):
-        raise _cannot(
-            f"its committed items ({position.items:,}) were loaded with tx.resumable(), which can only continue with "
-            "the same content type and the SHA-256 that was published",
-            "deploy the previous handler with claim-check-sqs 0.21 and redrive, or send only the items after the "
-            f"first {position.items:,} as a new event, {ONLY_HERE}; the whole file would load these twice. "
-            f"{ITEMS_ARE_NOT_ROWS}",
-        )
+        raise _cannot(Obstacle.RESUMABLE, items=position.items)
 
 
 def _check_file(dlq: DeadLetterQueue, file: Path, old: Envelope) -> None:
     if not file.is_file():
-        raise _cannot("the new one is a pipe or a device, which can be read only once", "save it to a file first")
+        raise _cannot(Obstacle.NOT_A_FILE)
     size = file.stat().st_size
     if not size and old.payload.content_length:
-        raise _cannot(
-            "the new one is empty, and would complete the event without its data",
-            "pass the whole corrected file, or discard the event with `claim-check dlq delete`",
-        )
+        raise _cannot(Obstacle.EMPTY)
     limit = dlq.settings.max_payload_bytes
     if size > limit:
-        raise _cannot(
-            f"the new one has {size:,} bytes, and the consumer accepts up to {limit:,}",
-            "raise max_payload and deploy. Don't split the file, because its first part would complete the event",
-        )
+        raise _cannot(Obstacle.TOO_LARGE, size=size, limit=limit)
 
 
 def _check_accepted(dlq: DeadLetterQueue, delivery: Delivery, new: Envelope) -> None:
     try:
         check_content_type(new.payload.content_type, dlq.settings)
     except UnsupportedContentType as error:
-        raise _cannot(f"its type is {new.payload.content_type} ({error})", "pass --content-type") from None
+        raise _cannot(Obstacle.UNSUPPORTED_TYPE, content_type=new.payload.content_type, error=error) from None
     if refusal := read(delivery, dlq.settings, dlq.runtime).error:
-        raise _cannot(f"the consumer would reject the new message ({refusal})", "change its settings, and deploy")
+        raise _cannot(Obstacle.WOULD_BE_REJECTED, error=refusal)
     if isinstance(new.payload, Claim) and dlq.role.may_read(new.payload) is False:
-        raise _cannot(
-            f"the consumer's role may not read this event's payloads in {new.payload.bucket}",
-            "allow it s3:GetObject there, for example with the bucket's grant_read",
-        )
+        raise _cannot(Obstacle.ROLE_DENIED, bucket=new.payload.bucket)
 
 
 # --- Warnings, which don't stop it, because the operator may intend the change ---------------------------------------
 
 
-def _warnings_for(dlq: DeadLetterQueue, message: DeadLetteredMessage, old: Envelope, new: Envelope) -> Iterator[str]:
+def _warnings_for(
+    dlq: DeadLetterQueue, message: DeadLetteredMessage, old: Envelope, new: Envelope
+) -> Iterator[Note[Caution]]:
     if message.row is None and RedrivePlanner(dlq).may_have_lost_row(message):
-        yield f"Check your tables for this event first: {MAY_BE_REPEATED}."
-    old_size = old.payload.content_length
-    new_size = new.payload.content_length
-    if new_size < _USUAL_SHARE * old_size:
-        yield (
-            f"The new file is much smaller than the old one: {format_size(new_size)} instead of "
-            f"{format_size(old_size)}. It must be the whole file. Once the event is completed, missing items cannot be "
-            "added to it."
-        )
+        yield Note(Caution.ROW_MAY_HAVE_EXPIRED)
+    if new.payload.content_length < _USUAL_SHARE * old.payload.content_length:
+        yield Note(Caution.MUCH_SMALLER, new=new.payload.content_length, old=old.payload.content_length)
     dropped = dropped_original(message.delivery, old, dlq.settings)
-    if dropped is not None and (text := _newer_upload(dlq, dropped, old)):
-        yield text
+    if dropped is not None and (warning := _newer_upload(dlq, dropped, old)):
+        yield warning
     if not dlq.settings.keep_messages and _note_for(message.delivery, old, bucket=dlq.settings.bucket):
-        yield (
-            "This consumer has keep_messages=False, so `find` and `erase` will no longer know the sender's original "
-            f"object. `{suggest('dlq show ID --reveal')}` prints its key until you replace the file."
-        )
+        yield Note(Caution.ORIGINAL_FORGOTTEN)
 
 
-def _charset_warnings(source: PayloadSource, inherited_type: str) -> Iterator[str]:
+def _charset_warnings(source: PayloadSource, inherited_type: str) -> Iterator[Note[Caution]]:
     """Warn if the old file's charset may garble the new file. Don't relabel it: other text can be valid UTF-8 too."""
-    charset = charset_of(inherited_type)
     encoding = declared_decoding(inherited_type).encoding
     if encoding != "utf-8" and _looks_like_unmarked_utf8(source, rather_than=encoding):
-        yield (
-            f"The new file looks like UTF-8, but keeps the old file's charset, {charset}. If you saved it as UTF-8, "
-            f'add --content-type "{inherited_type.partition(";")[0]}; charset=utf-8", or its text will be garbled.'
-        )
+        media_type = inherited_type.partition(";")[0]
+        yield Note(Caution.LOOKS_LIKE_UTF8, charset=charset_of(inherited_type), media_type=media_type)
 
 
 def _looks_like_unmarked_utf8(source: PayloadSource, *, rather_than: str) -> bool:
@@ -639,11 +575,11 @@ def _looks_like_unmarked_utf8(source: PayloadSource, *, rather_than: str) -> boo
     return (characters < source.content_length or lacks_wide_characters) and not start.startswith(codecs.BOM_UTF8)
 
 
-def _newer_upload(dlq: DeadLetterQueue, dropped: PinnedClaim, old: Envelope) -> str | None:
+def _newer_upload(dlq: DeadLetterQueue, dropped: PinnedClaim, old: Envelope) -> Note[Caution] | None:
     try:
         current = current_upload(dlq, dropped)
     except ConsumeError:
-        return f"The drop bucket could not be checked for a newer upload with the same key. {_TWICE}"
+        return Note(Caution.UPLOADS_NOT_CHECKED)
     if current is None or current.event.idempotency_key == old.idempotency_key:
         return None
-    return f"A {described(current)}. {_TWICE}"
+    return Note(Caution.NEWER_UPLOAD, newer=progress_of(current))

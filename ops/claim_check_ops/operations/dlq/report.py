@@ -25,17 +25,15 @@ from claim_check_ops.operations.dlq.queue import (
     without_body,
 )
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Verb, other_queues_left_out
+from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, Why, public_code
 from claim_check_ops.operations.events.attempts import Baseline, CrashWatch, has_failed_since
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
 from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import camel_case, common_text, counted, format_duration, format_size
 
 Outcome = Literal["open", "completed", "failed"]
-
-ARRIVED_MEANWHILE: Final = "DeadLetteredMeanwhile"
-
-CAME_BACK: Final = "CameBack"
 
 ROWS_AT_ONCE: Final = 500
 """Each check for outcomes reads the inbox rows of this many of the oldest copies, and of as many later ones."""
@@ -112,8 +110,15 @@ class Moved:
 @dataclass(frozen=True, slots=True)
 class Stayed:
     message: DeadLetteredMessage
-    code: str
-    text: str
+    why: Note[Why]
+
+    @property
+    def code(self) -> str:
+        return public_code(self.why)
+
+    @property
+    def text(self) -> str:
+        return str(self.why)
 
 
 @dataclass(slots=True)
@@ -159,7 +164,7 @@ class Report:
 
     @property
     def succeeded(self) -> bool:
-        harmless = {"AlreadyCompleted", ARRIVED_MEANWHILE}
+        harmless = {ALREADY_COMPLETED, Why.ARRIVED_MEANWHILE.public_code}
         undone = self.leaves_work_undone or self.unhandled or any(stayed.code not in harmless for stayed in self.stayed)
         return not (self.stopped or undone or self.not_deleted or self.came_back or self.unseen or self.failed)
 
@@ -290,8 +295,8 @@ class Accounts:
         self._handled.update(message.id for message in messages)
         self._report.completed += [message.id for message in messages if message.id not in self._report.not_deleted]
 
-    def note_stayed(self, message: DeadLetteredMessage, code: str, text: str) -> None:
-        self._report.stayed.append(Stayed(without_body(message), code, text))
+    def note_stayed(self, message: DeadLetteredMessage, why: Note[Why]) -> None:
+        self._report.stayed.append(Stayed(without_body(message), why))
 
     def note_deletion(self, messages: Sequence[DeadLetteredMessage], *, refused: Collection[str]) -> None:
         """Record an attempt to delete messages. One that's left in an earlier source stays in the report."""
@@ -310,7 +315,7 @@ class Accounts:
             copy.code = message.reason
             copy.final = True
             self._report.came_back += 1
-            self.note_stayed(message, CAME_BACK, "its copy was dead-lettered again")
+            self.note_stayed(message, Note(Why.CAME_BACK))
             return False
         if self.is_handled(message):  # it was also in the archive, or couldn't be deleted
             return True
@@ -331,7 +336,7 @@ class Accounts:
             self._report.not_selected[message.kind] += 1
             return False
         if backlog_of(self._source).is_newer(message.delivery) and not self._selection.ids:
-            self.note_stayed(message, ARRIVED_MEANWHILE, "it was dead-lettered after this redrive began")
+            self.note_stayed(message, Note(Why.ARRIVED_MEANWHILE))
             return False
         return True
 

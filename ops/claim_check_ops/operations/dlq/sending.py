@@ -27,15 +27,16 @@ from claim_check.spec.tables import dead_letter_key, is_database_url
 from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE
 from claim_check_ops.operations.dlq.announcement import Stopped
 from claim_check_ops.operations.dlq.inbox_copies import save_skipped_message
-from claim_check_ops.operations.dlq.order import GROUP_WAITS, how_to_keep_order
+from claim_check_ops.operations.dlq.order import how_to_keep_order
 from claim_check_ops.operations.dlq.pace import Limit, Pace, calls
-from claim_check_ops.operations.dlq.planner import ROW_EXPIRED, Planned, RedrivePlanner
+from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
 from claim_check_ops.operations.dlq.report import Accounts, Moved, Report
-from claim_check_ops.operations.events.advice import ONLY_HERE
+from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.attempts import Baseline
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import Queue
 from claim_check_ops.shell.text import counted
 
@@ -199,35 +200,22 @@ class Redrive:
         try:
             self._report.saved += save_skipped_message(self._dlq, step.message)
         except ClaimCheckError as error:
-            text = (
-                f"its event was skipped, and the inbox did not accept a copy ({type(error).__name__}); redrive it with "
-                "write access to the inbox, or discard it with `claim-check dlq delete`"
-            )
-            if self._source.ordered and self._source.name == "queue":
-                text += ". Until then, it can hold back later messages of its FIFO group"
-            self._stay(step.message, step.code, text)
+            self._stay(step.message, Note(Why.COPY_NOT_SAVED, code=step.code, error_type=type(error).__name__))
             return False
         return True
 
     def _can_be_sent(self, step: Planned) -> bool:
         if step.action != "send":
-            self._stay(step.message, step.code, step.text, blocks_group=step.blocks_group)
+            self._stay(step.message, step.why, blocks_group=step.blocks_group)
             return False
         if self._must_wait(step.message, self._waiting_groups):
             return False
         plain = step.message.event_id == step.message.delivery.first_message_id  # its SQS ID is its only ID
         if plain and ATTRIBUTE_REDRIVE not in self._copy_of(step).attributes:
-            text = (
-                "it is identified by its SQS message ID, and is too large for the attribute that keeps that ID; "
-                "raise the queue's maximum message size if it is below 1 MiB. Otherwise, save the message with "
-                f"`claim-check dlq export`, publish its content as a new event, {ONLY_HERE}, and delete it. "
-                "SQS's StartMessageMoveTask would not keep the ID either"
-            )
-            self._stay(step.message, "SendRefused", text, blocks_group=True)
+            self._stay(step.message, Note(Why.ID_WOULD_BE_LOST), blocks_group=True)
             return False
         if not self._keep_position(step):
-            text = "its inbox row, which had the position of its load, has just expired; run the command again"
-            self._stay(step.message, ROW_EXPIRED, text, blocks_group=True)
+            self._stay(step.message, Note(Why.ROW_JUST_EXPIRED), blocks_group=True)
             return False
         return True
 
@@ -253,11 +241,11 @@ class Redrive:
     def _must_wait(self, message: DeadLetteredMessage, groups: Container[str | None]) -> bool:
         if not self._source.ordered or message.delivery.group_id not in groups:
             return False
-        self._stay(message, *GROUP_WAITS)
+        self._stay(message, Note(Why.GROUP_WAITS))
         return True
 
-    def _stay(self, message: DeadLetteredMessage, code: str, text: str, *, blocks_group: bool = False) -> None:
-        self._accounts.note_stayed(message, code, text)
+    def _stay(self, message: DeadLetteredMessage, why: Note[Why], *, blocks_group: bool = False) -> None:
+        self._accounts.note_stayed(message, why)
         if blocks_group and message.delivery.group_id is not None:
             self._waiting_groups.add(message.delivery.group_id)
 
@@ -280,8 +268,9 @@ class Redrive:
         if step.inbox_key is None:
             seconds = min(seconds, self._settle_seconds)
         deadline = self._runtime.monotonic() + seconds
-        advice = how_to_keep_order(step, self._dlq, with_go=self._options.suggests_go)
-        self._report.canary_lost_place = bool(advice)  # the wait can also end with Ctrl-C or `dlq stop`
+        keeping_order = how_to_keep_order(step, self._dlq, with_go=self._options.suggests_go)
+        advice = f". {keeping_order}" if keeping_order else ""
+        self._report.canary_lost_place = keeping_order is not None  # the wait can also end with Ctrl-C or `dlq stop`
         while copy.outcome == "open":
             if self._runtime.monotonic() >= deadline:
                 if step.inbox_key is None:
@@ -299,7 +288,7 @@ class Redrive:
         if copy.is_skipped_or_erased and copy.code:
             raise Stopped(f"{name} was {copy.code.lower()} by an operator, not processed")
         if copy.outcome == "failed":
-            self._report.canary_lost_place = bool(advice)
+            self._report.canary_lost_place = keeping_order is not None
             raise Stopped(f"{name} failed: {copy.code}. Fix the cause first{advice}")
 
     def _send_all(self, steps: Sequence[Planned]) -> None:
@@ -348,8 +337,7 @@ class Redrive:
         for step, result in zip(steps, results, strict=True):
             message = step.message
             if result.sqs_message_id is None:
-                text = f"its queue did not accept the copy: {result.error_code}"
-                self._stay(message, "SendRefused", text, blocks_group=True)
+                self._stay(message, Note(Why.COPY_REFUSED, error_code=result.error_code), blocks_group=True)
                 self._refused_groups.add(message.delivery.group_id)
                 self._refused += 1
                 continue

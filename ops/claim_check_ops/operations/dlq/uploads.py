@@ -6,37 +6,30 @@ from typing import Final, Literal, NamedTuple
 
 from claim_check.drops.file_rows import KnownFile, read_files
 from claim_check.drops.notifications import claim_of_stored
-from claim_check.drops.repeated_uploads import ABANDONED, NOT_CURRENT, why_not_replaced
-from claim_check.errors import AccessDenied, ErrorCode, PermanentError, Unavailable, UntrustedReference
+from claim_check.drops.repeated_uploads import NOT_CURRENT, why_not_replaced
+from claim_check.errors import AccessDenied, PermanentError, Unavailable, UntrustedReference
+from claim_check.inbox import InboxRow
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.dropped_files import dropped_file, event_of, location_of
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.settings import ConsumerSettings, OncePer
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.wording import NewerUpload, Why
+from claim_check_ops.operations.events.advice import committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.shell.suggestions import suggest
-
-SUPERSEDED: Final = "Superseded"
-NEWER_UPLOAD: Final = "NewerUpload"
-CONTINUES: Final = "ContinuesLoad"
-LOAD_GIVEN_UP: Final = "LoadGivenUp"
-"""The code for a message that would resume an abandoned load, whose committed items may have been undone."""
+from claim_check_ops.operations.notes import Note
 
 
 class Verdict(NamedTuple):
     """What to do with a file's message, subject to the other checks. With ``if_named``, ``--id`` sends it and warns."""
 
     action: Literal["send", "stay", "done"]
-    code: str
-    text: str
-    if_named: str = ""
+    why: Note[Why]
+    if_named: Note[Why] | None = None
 
 
-_SUPERSEDED: Final = Verdict("done", SUPERSEDED, "a newer upload has taken its place, so it is safe to delete")
-_TAKES_OVER: Final = Verdict("send", CONTINUES, "it takes the place of the unfinished file of its name")
-_ADDS_ROWS: Final = "adds the older file's rows to the newer one's"
-_STATE_IT: Final = 'pass once_per="upload" to load_from'
+_SUPERSEDED: Final = Verdict("done", Note(Why.SUPERSEDED))
 
 
 def dropped_original(delivery: Delivery, old: Envelope, settings: ConsumerSettings) -> PinnedClaim | None:
@@ -81,13 +74,13 @@ def current_upload(dlq: DeadLetterQueue, dropped: PinnedClaim) -> KnownFile | No
     return read_files(dlq.settings.consumer, [event], dlq.inbox.rows)[0]
 
 
-def described(newer: KnownFile) -> str:
-    state = "exists"
+def progress_of(newer: KnownFile) -> Note[NewerUpload]:
+    code = NewerUpload.EXISTS
     if newer.row is not None and newer.row.position.loops:
-        state = "is partly loaded"
+        code = NewerUpload.PARTLY_LOADED
     elif newer.row is not None and newer.row.is_completed:
-        state = "was skipped" if newer.row.was_skipped else "has been loaded"
-    return f"newer upload with the same key {state}, as event {newer.event.message_id}"
+        code = NewerUpload.SKIPPED if newer.row.was_skipped else NewerUpload.LOADED
+    return Note(code, event_id=newer.event.message_id)
 
 
 def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | None:
@@ -101,7 +94,7 @@ def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | 
     except AccessDenied:  # the payload check reports this, but lets the message go if the consumer has access
         return _if_abandoned(message) if once_per and isinstance(message.claim, PinnedClaim) else None
     except Unavailable:
-        return Verdict("stay", ErrorCode.UNAVAILABLE, "S3 did not respond; try again")
+        return Verdict("stay", Note(Why.S3_UNAVAILABLE))
     if once_per is None:
         return _if_unstated(message, current)
     is_overwritten = current is not None and current.claim.etag != dropped.etag
@@ -117,37 +110,20 @@ def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Ver
     """
     if current is None or current.event.message_id == message.event_id:
         return None
-    text = f"a {described(current)}. If that is a correction of this file, a redrive applies its rows twice"
-    doubled = _already_doubled(message, current)
+    newer = progress_of(current)
     if not current.has_committed:
-        return Verdict("send", NEWER_UPLOAD, text)
+        return Verdict("send", Note(Why.NEWER_NOT_LOADED, newer=newer))
     if isinstance(message.claim, PinnedClaim) and message.claim.version_id is None:
-        gone = f"its file was overwritten or deleted, and a {described(current)}"
-        return Verdict(
-            "stay", ErrorCode.MISSING_PAYLOAD, f"{gone}. If that is a correction, {doubled}delete this message"
-        )
-    text += f". In that case, {doubled}delete this message. If each upload is new data,"
+        return Verdict("stay", Note(Why.OVERWRITTEN_BY_NEWER, newer=newer))
     if message.row is not None and message.row.position.loops:
-        return Verdict("stay", NEWER_UPLOAD, f"{text} {_STATE_IT}")
-    return Verdict(
-        "stay",
-        NEWER_UPLOAD,
-        f"{text} run `{suggest('dlq redrive --id ID')}`, which {_ADDS_ROWS}. For all such files, {_STATE_IT}",
-        if_named=f"a {described(current)}. Sending this one {_ADDS_ROWS}",
-    )
-
-
-def _already_doubled(message: DeadLetteredMessage, newer: KnownFile) -> str:
-    """Return a phrase that ends in "and" if both the file and a newer upload have committed items."""
-    row = message.row
-    if row is None or not row.position.items or not newer.has_committed or newer.event.message_id == message.event_id:
-        return ""
-    return f"the first {row.position.items:,} items may already be applied twice: undo them once, and "
+        return Verdict("stay", Note(Why.BOTH_LOADED, newer=newer))
+    return Verdict("stay", Note(Why.NEWER_LOADED, newer=newer), if_named=Note(Why.SENT_AFTER_NEWER, newer=newer))
 
 
 def _after_takeover(message: DeadLetteredMessage, newer: KnownFile) -> Verdict:
-    if doubled := _already_doubled(message, newer):  # both were received before once_per was set
-        return Verdict("stay", NEWER_UPLOAD, f"a {described(newer)}; {doubled}delete this message")
+    are_two_events = newer.event.message_id != message.event_id  # both were received before once_per was set
+    if are_two_events and newer.has_committed and committed_items(message.row):
+        return Verdict("stay", Note(Why.BOTH_LOADED, newer=progress_of(newer)))
     return _SUPERSEDED
 
 
@@ -158,22 +134,21 @@ def _by_name(message: DeadLetteredMessage, current: KnownFile | None, *, is_over
     if not isinstance(message.claim, PinnedClaim):  # its payload came from `dlq replace`
         return None
     if is_overwritten:
-        return _SUPERSEDED if row is not None and row.is_completed else _not_received()
+        return _SUPERSEDED if row is not None and row.is_completed else Verdict("stay", Note(Why.NEWER_NOT_RECEIVED))
     if row is None or not message.is_conflict:
         return _if_abandoned(message)
     was_attempted = message.dead_lettered is not None and message.dead_lettered.attempts > 0
     if current is None and was_attempted:  # the row once had this content, and another upload took over
         return _SUPERSEDED
-    problem = why_not_replaced(row) or (NOT_CURRENT if current is None else None)
-    return Verdict("stay", ErrorCode.CONFLICT, problem) if problem else _if_abandoned(message) or _TAKES_OVER
+    return _if_refused(row, current) or _if_abandoned(message) or Verdict("send", Note(Why.TAKES_OVER))
+
+
+def _if_refused(row: InboxRow, current: KnownFile | None) -> Verdict | None:
+    error = why_not_replaced(row) or (NOT_CURRENT if current is None else None)
+    return Verdict("stay", Note(Why.CANNOT_TAKE_OVER, consumers_error=error)) if error else None
 
 
 def _if_abandoned(message: DeadLetteredMessage) -> Verdict | None:
     if message.row is None or not message.row.is_abandoned_load:
         return None
-    return Verdict("stay", LOAD_GIVEN_UP, ABANDONED, if_named=ABANDONED)
-
-
-def _not_received() -> Verdict:
-    text = "its file has been overwritten, and the newer upload has not taken its place yet"
-    return Verdict("stay", NEWER_UPLOAD, f"{text}; if that persists, run `{suggest('catch-up')}`")
+    return Verdict("stay", Note(Why.LOAD_ABANDONED), if_named=Note(Why.LOAD_ABANDONED))

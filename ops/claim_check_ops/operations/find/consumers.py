@@ -20,8 +20,9 @@ from claim_check.spec.tables import dead_letter_keys
 from claim_check_ops.operations.dlq.inbox_copies import why_no_copy
 from claim_check_ops.operations.dlq.ingests import NoRows
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
-from claim_check_ops.operations.dlq.uploads import SUPERSEDED, once_per_of, verdict_on
+from claim_check_ops.operations.dlq.uploads import once_per_of, verdict_on
 from claim_check_ops.operations.dlq.views import why_unseen
+from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.advice import committed_items, how_to_finish
 from claim_check_ops.operations.events.dead_letters import COMPLETED
 from claim_check_ops.operations.events.lookup import NO_TENANT, tenant_of
@@ -130,7 +131,7 @@ class ConsumerSearch:
         if message.replaced or once_per_of(self.settings, message) not in DEDUPLICATING_MODES:
             return False
         verdict = verdict_on(dlq, message)
-        return verdict is not None and verdict.code == SUPERSEDED
+        return verdict is not None and verdict.why.code is Why.SUPERSEDED
 
     # --- Join them ---------------------------------------------------------------------------------------------------
 

@@ -32,25 +32,18 @@ from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
 from claim_check_ops.operations.dlq.report import Moved
 from claim_check_ops.operations.dlq.sending import Redrive
-from claim_check_ops.operations.dlq.uploads import NEWER_UPLOAD
-from claim_check_ops.operations.events.advice import NEW_IDENTITY, how_to_finish, how_to_republish
+from claim_check_ops.operations.dlq.wording import NEWER_UPLOAD, SHORT_LIVED, SIZE_DIFFERS, Why
+from claim_check_ops.operations.events.advice import how_to_finish, how_to_republish
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck
 from claim_check_ops.operations.events.lookup import END_OF_TIME, tenant_of
 from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
 
-_IN_PROGRESS: Final = ("InProgress", "it is being processed again")
-ALREADY_COMPLETED: Final = ("AlreadyCompleted", "its event is already completed")
-
-_FILE_IS_GONE: Final = (
-    "its file was overwritten or deleted. If a newer upload corrects it and has been loaded, just check your tables "
-    "for items that were applied twice"
-)
-
 _FOR_GOOD: Final = frozenset(
-    {ErrorCode.MISSING_PAYLOAD, ErrorCode.CHECKSUM_MISMATCH, ErrorCode.STALE, "SizeDiffers", "ShortLived"}
+    {ErrorCode.MISSING_PAYLOAD, ErrorCode.CHECKSUM_MISMATCH, ErrorCode.STALE, SIZE_DIFFERS, SHORT_LIVED}
 )
 """Problems that only a new event can solve. ``dlq replace`` can't help, because the message isn't dead-lettered."""
 
@@ -196,12 +189,13 @@ class RerunPlanner(RedrivePlanner):
         if step.code not in _FOR_GOOD:
             return step
         is_dead = message.row is not None and message.row.is_dead_letter
-        if step.code == ErrorCode.MISSING_PAYLOAD and message.of_files and not is_dead:
-            return replace(step, text=f"{_FILE_IS_GONE}; otherwise, {self._remedy(message)}")
-        problem = step.text if step.code == ErrorCode.STALE else step.text.partition("; ")[0]
-        can_be_saved = step.code == "ShortLived" and is_dead
-        save = "save it with `claim-check dlq export`, and " if can_be_saved else ""
-        return replace(step, text=f"{problem}; {save}{self._remedy(message)}")
+        code = Why.KEPT_UNUSABLE
+        if step.why.code is Why.FILE_MISSING:
+            code = Why.DEAD_FILE_MISSING if is_dead else Why.KEPT_FILE_MISSING
+        elif step.why.code is Why.EXPIRES_SOON and is_dead:
+            code = Why.KEPT_EXPIRES_SOON
+        problem = step.why.fill(step.why.code.problem)
+        return replace(step, why=Note(code, code=step.code, problem=problem, remedy=self._remedy(message)))
 
     def _remedy(self, message: DeadLetteredMessage) -> str:
         return how_to_republish(message.row)
@@ -214,20 +208,17 @@ class RerunPlanner(RedrivePlanner):
         kept = self._events.row_with(step.message)
         if not kept.is_dead_letter:
             if kept.was_skipped and step.action == "send" and super()._with_other_uploads(step).code == NEWER_UPLOAD:
-                text = "a newer upload has the same key. If that corrects this file, a rerun applies its rows twice"
-                return replace(step, code=NEWER_UPLOAD, text=text)
+                return replace(step, why=Note(Why.SKIPPED_BEFORE_NEWER))
             return step
         step = super()._with_other_uploads(step)
-        return (
-            replace(step, action="stay", text="a newer upload has taken its place") if step.action == "done" else step
-        )
+        return replace(step, action="stay", why=Note(Why.KEPT_SUPERSEDED)) if step.action == "done" else step
 
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         kept = self._events.row_with(message)
         if kept.is_rejection:
             return self._decide_rejected(message, payload)
         if message.row is None or message.row.token != kept.token:  # another run may have reopened the row first
-            return Planned(message, "stay", None, *_IN_PROGRESS)
+            return Planned(message, "stay", None, Note(Why.IN_PROGRESS))
         return self._decide_without_row(message, payload)
 
     def _decide_without_row(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
@@ -238,15 +229,13 @@ class RerunPlanner(RedrivePlanner):
 
     def _decide_rejected(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.is_conflict:
-            text = f"a different event has the same idempotency key; export it, and publish its content {NEW_IDENTITY}"
-            return Planned(message, "stay", None, ErrorCode.CONFLICT, text)
+            return Planned(message, "stay", None, Note(Why.KEPT_CONFLICT))
         if message.row is not None and message.row.is_skipped_or_erased:
-            text = "its event was erased"
-            if message.row.status is Status.SKIPPED:
-                text = f"its event was accepted and then skipped; rerun it with --id {shlex.quote(message.row.key)}"
-            return Planned(message, "stay", None, message.row.display.code or "", text)
+            code = Why.SKIPPED_LATER if message.row.status is Status.SKIPPED else Why.ERASED
+            why = Note(code, row_code=message.row.display.code or "", row_key=shlex.quote(message.row.key))
+            return Planned(message, "stay", None, why)
         if message.row is not None and message.row.is_completed:
-            return Planned(message, "stay", None, *ALREADY_COMPLETED)
+            return Planned(message, "stay", None, Note(Why.COMPLETED))
         return self._decide_as_redrive(message, payload)
 
 
@@ -279,7 +268,7 @@ class Rerun(Redrive):
             try:
                 self._prepare_row(step.message)
             except LostLease:
-                self._stay(step.message, *_IN_PROGRESS)
+                self._stay(step.message, Note(Why.IN_PROGRESS))
             else:
                 ready.append(step)
         return super()._send(ready) if ready else []

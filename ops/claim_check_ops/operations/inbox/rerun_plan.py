@@ -18,7 +18,6 @@ from claim_check.spec.tables import inbox_key
 from claim_check.webhooks import delivery_id
 from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery.components import Consumer, Webhooks
-from claim_check_ops.operations.dlq.order import OVERTAKES_DEAD_LETTERS
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import Observer, Sample
@@ -26,6 +25,7 @@ from claim_check_ops.operations.dlq.redrive import Plan, Preview, Progress
 from claim_check_ops.operations.dlq.report import Report, Stayed
 from claim_check_ops.operations.dlq.sending import RedriveOptions
 from claim_check_ops.operations.dlq.views import Document
+from claim_check_ops.operations.dlq.wording import Order
 from claim_check_ops.operations.events.advice import how_to_finish, how_to_republish, what_stays
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
@@ -191,7 +191,7 @@ def consequences(steps: Sequence[Planned], events: KeptMessages) -> Iterator[str
         )
     if is_fifo(settings.queue_url):
         if settings.dlq_url is not None:
-            yield OVERTAKES_DEAD_LETTERS
+            yield Order.OVERTAKES_DEAD_LETTERS.sentence
         yield f"An event that fails again blocks its message group {_until(settings)}."
 
 

@@ -26,7 +26,7 @@ ONLY_NAMES = {"dlq delete", "dlq export", "dlq replace", "erase", "inbox show", 
 
 NOT_SUGGESTIONS = {
     "cli/__init__.py: claim-check",
-    "operations/dlq/planner.py: dlq redrive",
+    "operations/dlq/wording.py: dlq redrive",
     "operations/dlq/queue.py: dlq list",
     "operations/erase/report.py: erase",
     "cli/inbox.py: status",

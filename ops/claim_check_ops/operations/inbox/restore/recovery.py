@@ -19,19 +19,15 @@ from claim_check.publish.parallel import ParallelCalls
 from claim_check.spec.tables import is_database_url
 from claim_check_ops.operations.dlq import uploads
 from claim_check_ops.operations.dlq.planner import Planned
+from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.advice import how_to_finish
 from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, PayloadCheck
-from claim_check_ops.operations.inbox.rerun import ALREADY_COMPLETED, CompletedEvents, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.operations.inbox.restore.former import InboxComparison, MissingEvents
 from claim_check_ops.operations.inbox.restore.outboxes import OutboxComparison, compare_with_outboxes
+from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
-
-_OVERWRITTEN: Final = (
-    'its file has been overwritten, and with once_per="name" the consumer loads only the current upload; upload the '
-    'earlier content again under the same name. Any other consumer of that file needs once_per="name" too, or it can '
-    "load the content twice"
-)
 
 _IS_LIVE: Final = (
     "--from: the consumer still uses this inbox. Fix: deploy the consumer with the restored database first, and pass "
@@ -143,7 +139,7 @@ def restore_records(records: Sequence[InboxRow], events: KeptMessages, *, dry_ru
 class RecoveryPlanner(RerunPlanner):
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.row is not None and message.row.is_completed:
-            return Planned(message, "stay", None, *ALREADY_COMPLETED)
+            return Planned(message, "stay", None, Note(Why.COMPLETED))
         if _needs_replacement(self._events, message):
             return self._decide_without_row(message, payload)
         return self._decide_as_redrive(message, payload)
@@ -151,7 +147,7 @@ class RecoveryPlanner(RerunPlanner):
     def _with_other_uploads(self, step: Planned) -> Planned:
         step = super()._with_other_uploads(step)
         if step.action == "send" and self._would_be_dropped(step.message):
-            return replace(step, action="stay", code=uploads.NEWER_UPLOAD, text=_OVERWRITTEN)
+            return replace(step, action="stay", why=Note(Why.OVERWRITTEN_BEFORE_RESTORE))
         return step
 
     def _would_be_dropped(self, message: DeadLetteredMessage) -> bool:

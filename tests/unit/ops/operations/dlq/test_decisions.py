@@ -17,8 +17,10 @@ from claim_check_ops.operations.dlq.ingests import NoRows
 from claim_check_ops.operations.dlq.order import out_of_order, with_waiting_groups
 from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import Sample
+from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.dead_letters import PayloadCheck
 from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.operations.notes import Note
 from tests.support.dlq_world import ARN, DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld
 from tests.support.fakes.ingest import FakeBucket
 from tests.support.harness import TTL_SECONDS
@@ -145,7 +147,10 @@ def test_only_a_temporary_obstacle_holds_back_its_fifo_group(*, fifo, groups, co
     world = DlqWorld(fifo=fifo)
     world.dead(2, groups=groups)
     messages = world.dlq().sample().messages
-    steps = [Planned(messages[0], "stay", code=code), plan(world.dlq(), messages[1])]
+    steps = [
+        Planned(messages[0], "stay", why=Note(Why.CHANGED_SINCE_PREVIEW, previewed=code)),
+        plan(world.dlq(), messages[1]),
+    ]
     assert [(step.action, step.code) for step in with_waiting_groups(steps, fifo=fifo)] == [("stay", code), second]
     assert out_of_order(messages, steps) == [messages[1].id] * overtakes
 

@@ -12,6 +12,7 @@ from tests.support.dlq_command import Command
 from tests.support.drop_world import DROPS
 from tests.support.partner_world import KEY, PartnerWorld
 from tests.support.replacements import BAD, BROKEN, CORRECTED, Row, csv_file, save
+from tests.support.runbook import section
 
 pytestmark = pytest.mark.medium(keep_every=7)
 
@@ -87,7 +88,7 @@ def test_by_default_redrive_skips_a_failed_file_when_a_newer_upload_has_been_loa
     before = world.written()
     fix_handler(world)
     listed = run("list")
-    assert "first 5 items may already be applied twice" in listed
+    assert ("5 items are committed" in listed, "may already be applied twice" in listed) == (True, True)
     assert ("has been loaded" in listed, "dlq redrive" in listed, "dlq replace" in listed) == (True, False, False)
     run("redrive", "--go", code=1)
     assert (world.written(), len(world.dead_ids())) == (before, 1)
@@ -215,6 +216,21 @@ def test_redrive_by_id_skips_an_overwritten_file_if_each_file_name_may_load_only
     world.deploy("name")
     run("redrive", "--id", *world.dead_ids(), "--go")
     assert world.written()[1] == 1
+
+
+def test_a_partly_loaded_file_finishes_beside_a_newer_upload_if_you_follow_the_runbook(world, run):
+    world.deploy(None)
+    world.upload(BROKEN)
+    world.upload(csv_file(3))
+    assert "docs/runbook.md#newerupload" in run("show", *world.dead_ids())
+    assert ('`once_per="upload"`' in section("NewerUpload"), "[replace it]" in section("NewerUpload")) == (True, True)
+    if world.objects.versioned:
+        fix_handler(world)
+        world.deploy("upload")
+        run("redrive", "--go")
+    else:
+        run("replace", *world.dead_ids(), str(world.file(CORRECTED)), "--go")
+    assert ([world.written()[row] for row in range(1, 10)], world.dead_ids()) == ([2] * 3 + [1] * 6, [])
 
 
 def test_catch_up_stops_reporting_a_changed_file_after_its_dlq_message_is_deleted(world, run):

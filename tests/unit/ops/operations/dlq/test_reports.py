@@ -57,13 +57,13 @@ def test_no_selection_matches_a_message_from_another_queue(world):
     assert not Selection().matches(replace(message, origin="other"), now=START)
 
 
-@pytest.mark.parametrize("handler, can_be_replaced", [(documents, False), (broken, True)])
-def test_the_advice_for_a_conflict_depends_on_the_first_event(world, command, handler, can_be_replaced):
+@pytest.mark.parametrize("handler", [documents, broken])
+def test_the_advice_for_a_conflict_links_to_the_runbook(world, command, handler):
     for content in (b"first", b"second"):
         world.send(world.envelope(content, identity="reused"))
         world.settle(lambda: world.consumer(handler, max_attempts=1))
     (step,) = command.run("redrive", "--reason", "Conflict", "--json", code=1)["plan"]
-    assert ("dlq replace" in step["text"], "reuses the ID" in step["text"]) == (can_be_replaced, True)
+    assert (step["action"], step["why"], "docs/runbook.md#conflict" in step["text"]) == ("stay", "Conflict", True)
 
 
 def test_a_message_whose_row_may_have_expired_is_sent_only_by_name_and_with_a_warning(world, command):
