@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     )
     from claim_check.handler.batched import batched
     from claim_check.handler.calling import expecting
-    from claim_check.handler.frameworks.orms import safe_to_repeat
     from claim_check.handler.message import Message
+    from claim_check.handler.orm_writes import safe_to_repeat
     from claim_check.handler.router import Router
     from claim_check.handlers import lambda_handler
     from claim_check.messages.envelope import Envelope
@@ -115,7 +115,7 @@ _NAMES_BY_MODULE: Final = {
     "consume.batch": "Consumer",
     "handler.batched": "batched",
     "handler.calling": "expecting",
-    "handler.frameworks.orms": "safe_to_repeat",
+    "handler.orm_writes": "safe_to_repeat",
     "handler.message": "Message",
     "handler.router": "Router",
     "dynamodb.transaction": "Transaction",

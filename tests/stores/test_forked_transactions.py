@@ -10,7 +10,7 @@ from claim_check import Table, Transaction
 from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.errors import InvalidSetting
 from claim_check.handler import contexts
-from claim_check.handler.frameworks import orms
+from claim_check.handler import orm_writes as orms
 from claim_check.handler.unit_of_work import unit_of
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import PostgresOutbox
