@@ -9,9 +9,8 @@ import pytest
 from claim_check import Table, Transaction
 from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.errors import InvalidSetting
-from claim_check.handler import contexts
-from claim_check.handler import orm_writes as orms
 from claim_check.handler.unit_of_work import unit_of
+from claim_check.private_apis import django_connections, log_keys, sqlalchemy_engines
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import PostgresOutbox
 from claim_check.testing import run
@@ -104,6 +103,6 @@ def test_a_child_that_exits_inside_the_with_block_does_not_roll_back_the_parent(
 
 def test_a_child_can_handle_a_message_while_the_parent_holds_framework_locks(database):
     url = url_with_empty_table(database)
-    with orms._lock.get(), contexts._installing.get():
+    with django_connections._lock.get(), sqlalchemy_engines._lock.get(), log_keys._installing.get():
         assert succeeds_in_child(lambda: run(lambda _, tx: insert(tx, 1), database=url))
     assert written(database) == [1]

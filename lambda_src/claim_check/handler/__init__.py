@@ -1,1 +1,4 @@
-"""All that a handler touches: its `Message`, its transaction, and how it is called. Start at `calling`."""
+"""All that a handler touches: its `Message`, its ``tx``, and how it is called.
+
+Start at `calling`. Then read `unit_of_work`, which is the library's side of a ``tx``.
+"""

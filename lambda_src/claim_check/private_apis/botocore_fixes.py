@@ -179,6 +179,25 @@ class _RefreshLock:
         self._lock.get().release()
 
 
+# --- boto3's default session -----------------------------------------------------------------------------------------
+
+_FOUND_CREDENTIALS: Final = frozenset(
+    {"env", "shared-credentials-file", "config-file", "custom-process", "sso", "login"}
+    | {"assume-role-with-web-identity", "container-role", "iam-role"}
+)
+"""The sources in which boto3 finds credentials by itself. ``assume-role`` is left out, because programs use it too."""
+
+
+def only_mirrors_environment(session: Any) -> bool:
+    """Return whether a session has nothing but the credentials that the environment once had.
+
+    Any ``boto3.client()`` call creates such a default session. It isn't a choice, and the environment may have changed.
+    """
+    core = session._session  # noqa: SLF001 - boto3 doesn't say which values were passed to it
+    method = getattr(core._credentials, "method", None)  # noqa: SLF001 - the public method would resolve them
+    return method in _FOUND_CREDENTIALS and not core.instance_variables()
+
+
 # --- The cold start --------------------------------------------------------------------------------------------------
 
 

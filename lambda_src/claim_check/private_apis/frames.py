@@ -66,6 +66,16 @@ def stack_of(thread: int) -> TracebackType | None:
     return stack
 
 
+def stacklevel_of_application() -> int:
+    """Return the ``stacklevel`` that makes the caller's warning point at the first line outside this library."""
+    level = 1
+    frame: FrameType | None = sys._getframe(1)  # noqa: SLF001 - sys._getframe is documented
+    while frame is not None and frame.f_globals.get("__name__", "").startswith(f"{LIBRARY}."):
+        level += 1
+        frame = frame.f_back
+    return level
+
+
 def _related_errors(error: BaseException) -> Iterator[tuple[str, BaseException]]:
     """Yield an error and those that led to it, once each, with the words that introduce them."""
     waiting = deque([("", error)])

@@ -23,13 +23,13 @@ from claim_check.payloads.download_note import DownloadNote, delete_leftovers
 from claim_check.payloads.room import Amount, Room, StartOver
 from claim_check.runtime import PerProcess, blocking_call
 from claim_check.sharing import allocator
+from claim_check.sharing.paths import ReservedPaths
 from claim_check.sharing.turns import Line, TryLock, Turn
 from claim_check.spec.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYTES, MIB
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
     from claim_check.settings import ConsumerSettings, IngestSettings
-    from claim_check.sharing.paths import ReservedPaths
 
 current_permit: Final[ContextVar[Permit]] = ContextVar("current_permit")
 """The permit of the message that's being handled."""
@@ -126,8 +126,6 @@ class Permits:
 
     def paths_of(self, permit: Permit) -> ReservedPaths:
         """Return a message's locks on paths, which are created for its first download."""
-        from claim_check.sharing.paths import ReservedPaths  # shortens the cold start of other handlers
-
         with self._changed:
             if permit.reserved_paths is None:
                 longest_wait = partial(_longest_wait, permit.deadline)

@@ -1,6 +1,7 @@
 """The PostgreSQL inbox and outbox, which write in the same transaction as a handler.
 
-Start with `inbox` and `transaction`. They need ``psycopg``, and the tables that ``claim-check db migrate`` creates.
+Start with `inbox`, `transaction`, and `unit_of_work`. They need ``psycopg``, and the tables that
+``claim-check db migrate`` creates.
 """
 
 try:

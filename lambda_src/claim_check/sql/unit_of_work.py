@@ -19,16 +19,11 @@ from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting, Retry
 from claim_check.handler.commit import is_interruption
 from claim_check.handler.unit_of_work import UnitOfWork, check_process
 from claim_check.private_apis.decorators import check_write
+from claim_check.private_apis.psycopg_statements import check_statement_hook
 from claim_check.private_apis.sqlalchemy_sessions import Sessions
 from claim_check.runtime import blocking_call
 from claim_check.sql.database import code_of, is_outage, one_round_trip
-from claim_check.sql.handler_connection import (
-    CONSUMER_COMMITS,
-    RETURNED,
-    HandlerConnection,
-    JoinedConnection,
-    check_statement_hook,
-)
+from claim_check.sql.handler_connection import CONSUMER_COMMITS, RETURNED, HandlerConnection, JoinedConnection
 from claim_check.sql.interruptions import error_for, is_conflict_or_timeout
 from claim_check.sql.transaction_state import TransactionState
 

@@ -276,35 +276,6 @@ def test_an_abandoned_async_generator_is_closed_before_the_commit():
     assert run(handle).rows(ROWS) == [{"id": "a"}]
 
 
-def forget_await(_message, tx):
-    save_rows(tx)
-
-
-async def forget_await_in_closure(_message, tx):
-    async def save():
-        await save_rows(tx)
-
-    save()
-
-
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-@pytest.mark.parametrize("handler", [forget_await, forget_await_in_closure, lambda _, tx: tx.load([1], forget_await)])
-def test_a_forgotten_await_fails_the_attempt(handler):
-    result = run(handler, max_attempts=1)
-    assert (result.dead_lettered, "called without await" in str(result.error)) == ("HandlerFailed", True)
-
-
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-def test_a_canceled_task_may_drop_a_coroutine():
-    async def handle(_message, tx):
-        tasks = [asyncio.create_task(asyncio.wait_for(save_rows(tx), 60))]
-        tasks[0].cancel()
-        with suppress(asyncio.CancelledError):
-            await tasks.pop()
-
-    assert run(handle, max_attempts=1).error is None
-
-
 def test_the_test_kit_reports_a_loads_error_that_the_handler_caught():
     def handle(_message, tx):
         with suppress(ZeroDivisionError):

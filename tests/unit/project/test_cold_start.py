@@ -54,7 +54,7 @@ def test_a_cold_start_makes_one_session_and_imports_only_the_core(variable, func
     assert HEAVY.intersection(tried) == set()
     assert sessions == 1
     loaded = {name.partition(".")[2] for name in packages if name.startswith("claim_check.")}
-    assert loaded == {"aws", "messages", "payloads", "spec", "telemetry", *own_packages}
+    assert loaded == {"aws", "messages", "payloads", "private_apis", "spec", "telemetry", *own_packages}
 
 
 def test_importing_the_limits_module_does_not_load_the_rest_of_the_library() -> None:

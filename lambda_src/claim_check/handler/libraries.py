@@ -1,0 +1,45 @@
+"""Prepares Powertools, Django, and SQLAlchemy for one message.
+
+The code for an ORM is loaded only if the application has imported that ORM.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from claim_check.handler.orm_writes import watching_handler
+from claim_check.private_apis.log_keys import own_log_keys
+
+
+@contextmanager
+def adapting_libraries(effect_token: str | None = None) -> Iterator[None]:
+    """Enclose a message's calls of its handler. With ``effect_token``, reject ORM writes outside the transaction."""
+    with own_log_keys():
+        if "sqlalchemy.engine" in sys.modules:
+            from claim_check.private_apis import sqlalchemy_engines  # shortens other cold starts
+
+            sqlalchemy_engines.listen()
+        earlier_blocks = _prepare_django()
+        try:
+            with watching_handler(effect_token, earlier_blocks):
+                yield
+        finally:
+            close_django_connections(only_pooled=True)  # a pool may have fewer connections than there are threads
+
+
+def _prepare_django() -> set[object]:
+    if "django.db" not in sys.modules:
+        return set()
+    from claim_check.private_apis import django_connections  # shortens other cold starts
+
+    return django_connections.begin_message()
+
+
+def close_django_connections(*, only_pooled: bool = False) -> None:
+    """Close this thread's Django connections, or return them to their pool."""
+    if "django.db" in sys.modules:
+        from claim_check.private_apis import django_connections  # shortens other cold starts
+
+        django_connections.close_connections(only_pooled=only_pooled)

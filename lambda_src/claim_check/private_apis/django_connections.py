@@ -1,0 +1,90 @@
+"""Watches the statements on Django's connections, and looks after the connections between messages.
+
+Django does the latter only between web requests. Import this module only if the application has imported Django.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Callable
+from functools import cache
+from typing import Any, Final
+from weakref import WeakSet
+
+from claim_check.handler.orm_writes import check_write, current_handling, note_in_batch
+from claim_check.runtime import PerProcess
+
+_FIX: Final = "write through tx"
+
+_WITH_HEALTH_CHECKS: Final = (4, 1)
+
+_connections: Final[WeakSet[Any]] = WeakSet()
+"""The connections of all threads, because an async handler runs its queries in a ``sync_to_async`` thread."""
+
+_lock: Final = PerProcess(threading.Lock)
+
+
+def begin_message() -> set[object]:
+    """Prepare the connections for a handler, and return the ``atomic()`` blocks that are already open."""
+    own = _connections_of_this_thread()
+    _request_health_checks(own)
+    return {block for connection in own for block in connection.atomic_blocks}
+
+
+def _connections_of_this_thread() -> list[Any]:
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    connections = getattr(sys.modules.get("django.db"), "connections", None)
+    if settings is None or connections is None or not settings.configured:
+        return []
+    if sys.modules["django"].VERSION < _WITH_HEALTH_CHECKS:
+        return []
+    _listen_once()
+    return list(connections.all(initialized_only=True))
+
+
+def close_connections(*, only_pooled: bool) -> None:
+    """Close this thread's connections, or return them to their pool."""
+    for connection in _connections_of_this_thread():
+        if not connection.in_atomic_block and (not only_pooled or connection.settings_dict["OPTIONS"].get("pool")):
+            connection.close()
+
+
+def _request_health_checks(own: list[Any]) -> None:
+    """Have Django test a connection before its next query, and replace it if the server has closed it.
+
+    Django's ``close_old_connections`` isn't used, because with Django's default settings it closes healthy connections
+    too.
+    """
+    for connection in own:
+        _watch(connection)
+    with _lock.get():
+        failed = [connection for connection in _connections if connection.errors_occurred]
+    for connection in (*own, *failed):
+        if connection.autocommit and not connection.in_atomic_block:
+            connection.health_check_enabled = True
+            connection.health_check_done = False
+
+
+@cache
+def _listen_once() -> None:
+    from django.db.backends.signals import connection_created  # optional, and already imported by the application
+
+    connection_created.connect(_watch)
+
+
+def _watch(connection: Any, **_signal: object) -> None:
+    with _lock.get():
+        _connections.add(connection)
+        if _execute not in connection.execute_wrappers:
+            connection.execute_wrappers.insert(0, _execute)  # Django's execute_wrapper() pops the last one
+
+
+def _execute(execute: Callable[..., object], statement: object, values: object, *rest: Any) -> object:
+    if handling := current_handling():
+        _many, context = rest
+        connection = context["connection"]
+        if not (connection.vendor == "sqlite" and connection.is_in_memory_db()):
+            check_write(statement, values, "Django's ORM", _FIX)
+            note_in_batch(statement, lambda: not handling.earlier_blocks.issuperset(connection.atomic_blocks))
+    return execute(statement, values, *rest)

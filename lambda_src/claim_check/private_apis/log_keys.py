@@ -1,0 +1,87 @@
+"""Gives each message its own copy of the keys that are appended to a Powertools logger.
+
+Powertools expects one event at a time, and stores those keys in its formatter. The formatter's class is patched, or one
+message's keys would appear in the logs of others.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import wraps
+from typing import Any, Final
+
+from claim_check.runtime import PerProcess
+
+_FORMATTER_MODULE: Final = "aws_lambda_powertools.logging.formatter"
+_LOGGER_MODULE: Final = "aws_lambda_powertools.logging.logger"
+
+_formats: ContextVar[dict[object, dict[str, Any]] | None] = ContextVar("log_formats", default=None)
+"""Each formatter's log keys for the current message, or None outside a handler."""
+
+_installing = PerProcess(threading.Lock)
+
+
+class _FormatOfMessage:
+    """A descriptor that replaces the formatter's ``log_format`` attribute with a separate copy for each message."""
+
+    def __get__(self, formatter: object, owner: type | None = None) -> object:
+        if formatter is None:
+            return self
+        formats = _formats.get()
+        if formats is None:
+            return vars(formatter)["log_format"]
+        if formatter not in formats:
+            formats[formatter] = dict(vars(formatter)["log_format"])
+        return formats[formatter]
+
+    def __set__(self, formatter: object, keys: dict[str, Any]) -> None:
+        formats = _formats.get()
+        if formats is None:
+            vars(formatter)["log_format"] = keys
+        else:
+            formats[formatter] = keys
+
+
+def _for_all_messages(initialize: Callable[..., None]) -> Callable[..., None]:
+    """Wrap ``__init__`` so that a logger created inside a handler keeps its initial keys for later messages."""
+
+    @wraps(initialize)
+    def wrapper(*arguments: object, **options: object) -> None:
+        token = _formats.set(None)
+        try:
+            initialize(*arguments, **options)
+        finally:
+            _formats.reset(token)
+
+    return wrapper
+
+
+def _install(formatter_class: Any, logger_class: Any) -> None:
+    with _installing.get():
+        if "log_format" not in vars(formatter_class):
+            formatter_class.__init__ = _for_all_messages(formatter_class.__init__)
+            logger_class.__init__ = _for_all_messages(logger_class.__init__)
+            formatter_class.log_format = _FormatOfMessage()
+
+
+@contextmanager
+def own_log_keys() -> Iterator[None]:
+    """Within this block, changes to the keys of Powertools loggers affect only this thread, and end with the block."""
+    logger_class = getattr(sys.modules.get(_LOGGER_MODULE), "Logger", None)
+    if logger_class is None:
+        yield
+        return
+    formatters = sys.modules[_FORMATTER_MODULE]
+    _install(formatters.LambdaPowertoolsFormatter, logger_class)
+    thread_keys = formatters.THREAD_LOCAL_KEYS
+    thread_token = thread_keys.set(dict(thread_keys.get()))
+    token = _formats.set({})
+    try:
+        yield
+    finally:
+        _formats.reset(token)
+        thread_keys.reset(thread_token)

@@ -1,0 +1,61 @@
+"""Watches the statements of the application's own SQLAlchemy engines, which don't use ``tx.join``.
+
+Import this module only if the application has imported SQLAlchemy.
+"""
+
+from __future__ import annotations
+
+import threading
+from functools import cache
+from typing import Any, Final
+from weakref import WeakSet
+
+from claim_check.handler.orm_writes import check_write, current_handling, note_in_batch
+from claim_check.runtime import PerProcess
+
+_FIX: Final = "create the engine with creator=tx.join"
+
+_begun_by_handlers: Final[WeakSet[Any]] = WeakSet()
+"""The SQLAlchemy connections whose latest transaction was begun by a handler, rather than by a test fixture."""
+
+_lock: Final = PerProcess(threading.Lock)
+
+
+def listen() -> None:
+    with _lock.get():  # SQLAlchemy can't add a listener while another thread is calling the listeners
+        _listen_once()
+
+
+@cache
+def _listen_once() -> None:
+    from sqlalchemy import event  # optional, and already imported by the application
+    from sqlalchemy.engine import Connection, Engine
+
+    event.listen(Engine, "before_cursor_execute", _execute)
+    if hasattr(Connection, "get_transaction"):  # SQLAlchemy 1.3 doesn't have it
+        event.listen(Engine, "begin", _begin)
+
+
+def _begin(connection: Any) -> None:
+    if current_handling() is None:
+        _begun_by_handlers.discard(connection)
+    else:
+        _begun_by_handlers.add(connection)
+
+
+def _is_in_memory(url: Any) -> bool:
+    return url.get_backend_name() == "sqlite" and (
+        not url.database or ":memory:" in url.database or url.query.get("mode") == "memory"
+    )
+
+
+def _execute(connection: Any, _cursor: object, statement: str, values: object, *_: object) -> None:
+    pooled = connection.connection
+    driver_connection = getattr(pooled, "dbapi_connection", None) or pooled.connection  # its name in SQLAlchemy 1.3
+    is_joined = type(driver_connection).__module__.startswith("claim_check.")
+    if is_joined or _is_in_memory(connection.engine.url):
+        return
+    check_write(statement, values, "its own SQLAlchemy engine", _FIX)
+    if connection in _begun_by_handlers and (begun := connection.get_transaction()):
+        # Read autocommit last, and only after the batch: MySQL's connector runs a query, which resets FOUND_ROWS().
+        note_in_batch(statement, lambda: begun.is_active and getattr(driver_connection, "autocommit", None) is False)
