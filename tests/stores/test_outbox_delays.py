@@ -268,6 +268,42 @@ def test_delayed_events_leave_room_for_ordinary_ones_in_a_group_that_cannot_be_s
     assert row(fifo, "ordinary").state == "PENDING"
 
 
+def read_slowly(world, monkeypatch):
+    """Make each due row take a second to read, as if it stood for thousands."""
+    due_rows = world.table.due_rows
+
+    def slowly(now):
+        for one in due_rows(now):
+            world.clock.advance(1)
+            yield one
+
+    monkeypatch.setattr(world.table, "due_rows", slowly)
+
+
+def test_a_burst_for_a_destination_that_times_out_starves_no_other(monkeypatch):
+    world = OutboxWorld()
+    world.queue.create(world.other_url, visibility_timeout=360)
+    outbox = world.outbox(destinations=[DESTINATION, "audit"])
+    for number, destination in enumerate(["audit"] * 90 + [DESTINATION]):
+        with outbox.transaction() as tx:
+            outbox.stage(event_of(f"due-{number}"), tx, destination=destination, deliver_at=world.after(60))
+    send_batch = world.queue.send_batch
+
+    def time_out(url, messages):
+        if url == world.other_url:
+            world.clock.advance(20)
+            raise Unavailable("no answer")
+        return send_batch(url, messages)
+
+    monkeypatch.setattr(world.queue, "send_batch", time_out)
+    read_slowly(world, monkeypatch)
+    relay = world.relay(destinations=[DESTINATION, "audit"])
+    sweep(world, after=60, relay=relay)
+    for _ in range(5):
+        sweep(world, after=3, relay=relay)
+    assert take(world) == ["due-90"]
+
+
 @in_stores("fake")
 def test_a_full_group_with_more_due_events_than_a_sweep_can_read_starves_no_other(fifo, monkeypatch):
     monkeypatch.setattr(items, "_MOST_BEFORE_RELEASE", -1)
@@ -275,14 +311,7 @@ def test_a_full_group_with_more_due_events_than_a_sweep_can_read_starves_no_othe
     fifo.table.items[fifo.key("failed")] = replace(row(fifo, "failed"), state="FAILED")
     stage(fifo, *(f"blocked-{number}" for number in range(90)), delay=60)
     stage(fifo, "other", delay=61, group="other")
-    due_rows = fifo.table.due_rows
-
-    def slowly(now):
-        for one in due_rows(now):
-            fifo.clock.advance(1)
-            yield one
-
-    monkeypatch.setattr(fifo.table, "due_rows", slowly)
+    read_slowly(fifo, monkeypatch)
     relay = fifo.relay()
     assert sweep(fifo, after=600, relay=relay).sent == 0
     second = sweep(fifo, relay=relay)

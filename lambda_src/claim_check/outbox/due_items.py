@@ -16,7 +16,7 @@ from claim_check.outbox.rows import PORTION, DueRows, OutboxRow, Run, report_if_
 from claim_check.runtime import Runtime
 
 _READ_SECONDS: Final = 1.0
-"""How long to search for a full portion among the rows of held groups."""
+"""How long to search for a full portion among rows that must wait."""
 
 _INDEX_SECONDS: Final = 2.0
 """A row that was staged more recently holds its group, because an earlier one may not have reached the index yet."""
@@ -36,8 +36,8 @@ class DueItemStore(Protocol):
 class DueItems:
     """One pass over the scheduled rows that were due when it began.
 
-    If a sweep spends most of its time on the rows of held groups, the next one continues its read. Otherwise, one
-    blocked group with enough due rows would keep every sweep from reaching the others.
+    If a sweep spends most of its time on the rows of held groups or paused destinations, the next one continues its
+    read. Otherwise, enough such rows would keep every sweep from reaching the others.
 
     Attributes:
         has_more: Whether any rows may be left to read.
@@ -56,7 +56,7 @@ class DueItems:
         self._taken = 0
 
     def read(self) -> list[OutboxRow]:
-        """Return the next portion of rows, without those of held groups."""
+        """Return the next portion of rows, without those that must wait."""
         if not self.has_more:
             return []
         runtime = self._run.runtime
@@ -94,7 +94,8 @@ class DueItems:
         self.oldest = min(self.oldest, row.due_at)
         report_if_unknown(row, self._run.runtime.telemetry)
         is_fresh = row.ordered and self._run.runtime.now() < row.staged_at + _INDEX_SECONDS
-        if row.state != "SCHEDULED" or is_fresh or row.group_key in self._read.held:
+        must_wait = is_fresh or row.group_key in self._read.held or self._run.pauses.skip(row.destination)
+        if row.state != "SCHEDULED" or must_wait:
             self._hold(row)
             self._skipped += 1
             return False
