@@ -89,7 +89,7 @@ def rates(url: str) -> dict[str, float]:
 
     database = postgres.database(url)
     for kind, groups in {"standard queue": 0, f"{BATCH} FIFO groups": BATCH}.items():
-        relay = wiring.relay(_settings(url, fifo=bool(groups)))
+        relay = wiring.relay(settings_of(url, fifo=bool(groups)))
         rounds = []
         for _ in range(3):
             large_tables.fill_outbox(database, EVENTS, groups=groups)
@@ -98,7 +98,7 @@ def rates(url: str) -> dict[str, float]:
 
     store, keys = pending_in_dynamodb()
     for name, parallel in {"DynamoDB": PARALLEL, "DynamoDB in turn": 1}.items():
-        measured[name] = _rate(Relay(store, queue, _settings("outbox", fifo=False), parallel=parallel), BATCH, keys)
+        measured[name] = _rate(Relay(store, queue, settings_of("outbox", fifo=False), parallel=parallel), BATCH, keys)
     return measured
 
 
@@ -123,18 +123,19 @@ class _FarTable:
 
     def batch_get_item(self, **request: Any) -> dict[str, Any]:
         time.sleep(DYNAMODB_SECONDS)
-        return {"Responses": {"outbox": [_item(key) for key in request["RequestItems"]["outbox"]["Keys"]]}}
+        return {"Responses": {"outbox": [item_of(key) for key in request["RequestItems"]["outbox"]["Keys"]]}}
 
     def update_item(self, **request: Any) -> dict[str, Any]:
         time.sleep(DYNAMODB_SECONDS)
-        return {"Attributes": _item(request["Key"])}
+        return {"Attributes": item_of(request["Key"])}
 
     def put_item(self, **_: object) -> dict[str, Any]:
         time.sleep(DYNAMODB_SECONDS)
         return {}
 
 
-def _item(key: dict[str, dict[str, str]]) -> dict[str, Any]:
+def item_of(key: dict[str, dict[str, str]]) -> dict[str, Any]:
+    """Return a pending row with this key, as DynamoDB sends it."""
     row = OutboxRow(
         key=key["pk"]["S"],
         state="PENDING",
@@ -173,7 +174,7 @@ def server_seconds(url: str) -> list[float]:
             large_tables.empty(application)
             large_tables.block_groups(application, blocked, groups=5)
             large_tables.analyze(application)
-            sweep = Sweep(Relay(Busy(database), SqsQueue(shared().sqs), _settings(url, fifo=True)))
+            sweep = Sweep(Relay(Busy(database), SqsQueue(shared().sqs), settings_of(url, fifo=True)))
             before = _cpu_seconds(process)
             if (sent := sweep.run(remaining_seconds=240).sent) != SWEEP_EVENTS:
                 raise BenchmarkError(f"{sent} of {SWEEP_EVENTS} events were sent")
@@ -186,7 +187,8 @@ def _cpu_seconds(process: int) -> float:
     return int(Path(f"/proc/{process}/schedstat").read_text(encoding="ascii").split()[0]) / 1e9
 
 
-def _settings(table: str, *, fifo: bool) -> RelaySettings:
+def settings_of(table: str, *, fifo: bool) -> RelaySettings:
+    """Return the settings of a relay with one destination."""
     producer = ProducerSettings(bucket="bench", queue_url=_QUEUE + ".fifo" * fifo, before_send_seconds=86_400)
     return RelaySettings(
         name="outbox",
