@@ -27,28 +27,34 @@ from claim_check_ops.operations.dlq.deletion import Deleted, delete, inbox_warni
 from claim_check_ops.operations.dlq.export import Export, check_new, export_message, find_message
 from claim_check_ops.operations.dlq.listing import (
     DEFAULT_SAMPLE,
-    REDRIVE_NEEDS_A_CHANGE,
     ConsumerListing,
     Listing,
-    file_is_at_fault,
-    group_facts,
     list_consumer,
     list_messages,
     several_consumers,
     show_message,
     suggests_replace,
-    why_it_stays,
 )
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Observer, Sample, find_dlq
-from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, PARTICIPLES, Plan, Preview, estimate, plan_document
+from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Plan, Preview, plan_document
 from claim_check_ops.operations.dlq.redrive import plan as plan_redrive
 from claim_check_ops.operations.dlq.replacement import Outcome, Replacement, Result, find_messages
-from claim_check_ops.operations.dlq.report import Report, Stayed, by_cause, report_lines
+from claim_check_ops.operations.dlq.report import Report, Stayed
 from claim_check_ops.operations.dlq.role import ConsumerRole
 from claim_check_ops.operations.dlq.selecting import NoSuchMessage, unmatched_ids
 from claim_check_ops.operations.dlq.sending import OnProgress, RedriveOptions
+from claim_check_ops.operations.dlq.summaries import (
+    PARTICIPLES,
+    REDRIVE_NEEDS_A_CHANGE,
+    by_cause,
+    estimate,
+    file_is_at_fault,
+    group_facts,
+    report_lines,
+    why_it_stays,
+)
 from claim_check_ops.operations.dlq.views import Document, Verb
 from claim_check_ops.operations.events.advice import committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, Unreadable, without_values

@@ -24,7 +24,8 @@ from claim_check_ops.operations.dlq import listing, views
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from claim_check_ops.operations.dlq.queue import Sample
-from claim_check_ops.operations.dlq.redrive import estimate, plan_document
+from claim_check_ops.operations.dlq.redrive import plan_document
+from claim_check_ops.operations.dlq.summaries import estimate
 from claim_check_ops.operations.events.dead_letters import COMPLETED, UNTRACED, DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.text import iso

@@ -14,7 +14,6 @@ from typing import Final, NamedTuple
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError, ErrorCode
-from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.discovery.catalog import UNNAMED, discover
 from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.inventory import NoDeployment
@@ -25,11 +24,6 @@ from claim_check_ops.operations.dlq.selecting import check_other_tenants, messag
 from claim_check_ops.operations.dlq.uploads import is_by_name
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, Document, days_left, details, files_of, message_document
 from claim_check_ops.operations.dlq.wording import (
-    ALREADY_COMPLETED,
-    LOAD_GIVEN_UP,
-    NEWER_UPLOAD,
-    REPLACED,
-    ROW_EXPIRED,
     Why,
 )
 from claim_check_ops.operations.events.advice import LOADED_TWICE, UPLOAD_AGAIN, committed_items
@@ -37,14 +31,11 @@ from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, 
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import explained
 from claim_check_ops.shell.suggestions import running, running_command, suggest
-from claim_check_ops.shell.text import common_text, counted, format_duration, iso
+from claim_check_ops.shell.text import common_text, iso
 
 DEFAULT_SAMPLE: Final = 1000
 
 _EXAMPLES: Final = 10
-
-REDRIVE_NEEDS_A_CHANGE: Final = "A redrive sends the same file, so it helps only after the handler has changed."
-_DEPEND_ON_SETTINGS: Final = frozenset({ErrorCode.INVALID_ENVELOPE, ErrorCode.UNTRUSTED_REFERENCE})
 
 
 class Listing(NamedTuple):
@@ -382,60 +373,3 @@ def _with_checked_payloads(
         if check.state == "missing":
             changes[message.id] |= {"retentionLeftDays": 0.0, "payloadMissing": True}
     return [document | changes.get(document["sqsMessageId"], {}) for document in documents]
-
-
-def why_it_stays(step: Planned) -> str:
-    return f"{'A redrive holds it back' if step.must_be_named else 'It cannot be redriven'}: {step.text}."
-
-
-def file_is_at_fault(document: Document) -> bool:
-    return bool(document["invalidPayload"] and document["replace"])
-
-
-def group_facts(document: Document) -> Iterator[str]:
-    names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > NAMES_SHOWN else "")
-    times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
-    yield times if names == "-" else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"
-    advice = document["loadAdvice"]
-    if document["committedItems"] and document["messages"] == 1:
-        items = counted(document["committedItems"], "item is", "items are")
-        yield f"Partly loaded: {items} committed. {advice}".strip()
-    elif document["partlyLoaded"]:
-        events = counted(document["partlyLoaded"], "event is", "events are")
-        details = "see below" if document["partlyLoadedEvents"] else "--messages lists all"
-        yield f"{events} partly loaded, with items committed; {details}. {advice}".strip()
-    yield from document["otherUploads"]
-    if document["reason"] == ErrorCode.CONFLICT and not (document["error"] or document["otherUploads"]):
-        yield "An earlier event has the same ID or idempotency key, but different content."
-    why = f" ({', '.join(document['why'])})" if document["why"] else ""
-    if document["obsolete"]:
-        yield f"A redrive sends nothing, and deletes the obsolete messages{why}."
-        return
-    depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
-    if depends_on_settings:
-        why = f" with the consumer's current settings{why}"
-    days = document["redriveLeftDays"]
-    is_too_late = document["canBeSentBack"] == "no" and ErrorCode.MISSING_PAYLOAD in document["why"]
-    expiry = ""
-    if days is not None and days > 0 and not is_too_late:
-        expiry = f" Retention ends in {format_duration(days * DAY_SECONDS)}."
-    rest = f" The preview checks the other {document['unchecked']:,}." if document["unchecked"] else ""
-    yield f"{_verdict(document)}{why}.{rest}{expiry}"
-    if depends_on_settings:
-        yield "To accept another producer's messages, change the consumer's ForeignMessages, deploy, and redrive."
-
-
-def _verdict(document: Document) -> str:
-    obstacles = set(document["why"]) - {ALREADY_COMPLETED, REPLACED}
-    is_held_back = obstacles <= {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}  # the operator can name these
-    if document["unchecked"]:
-        staying = document["checkedAndStaying"]
-        lead = f"Of the {document['checked']} that were checked"
-        if not staying:
-            may_be_obsolete = document["why"] or document["otherUploads"]
-            return f"{lead}, {'a redrive would leave none behind' if may_be_obsolete else 'all can be redriven'}"
-        return f"{lead}, {staying} {'would be held back' if is_held_back else 'cannot be redriven'}"
-    if document["canBeSentBack"] == "no":
-        return "Held back" if is_held_back else "Cannot be redriven"
-    has_obsolete = obstacles != set(document["why"])  # the JSON says "yes", because a redrive leaves none behind
-    return "Some can be redriven" if has_obsolete or document["canBeSentBack"] == "some" else "Can be redriven"

@@ -22,15 +22,12 @@ from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample, Visit,
 from claim_check_ops.operations.dlq.report import Report
 from claim_check_ops.operations.dlq.selecting import checked_selection, ids_of, no_match, unambiguous, unmatched_ids
 from claim_check_ops.operations.dlq.sending import OnProgress, Redrive, RedriveOptions
-from claim_check_ops.operations.dlq.views import Document, Verb
+from claim_check_ops.operations.dlq.views import Document
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.notes import Note
-from claim_check_ops.shell.text import counted, format_duration, format_size
 
 DEFAULT_RATE: Final = 10.0
-
-PARTICIPLES: Final = {"redrive": "redriven", "rerun": "rerun"}
 
 Progress: TypeAlias = Callable[[int], AbstractContextManager[OnProgress]]
 """Wraps the sending of about this many messages."""
@@ -246,14 +243,3 @@ def plan_document(planned: Sequence[Planned], limit: Limit) -> Document:
             for step in planned
         ],
     }
-
-
-def estimate(document: Document, verb: Verb = "redrive") -> str:
-    limits = [] if document["rate"] is None else [f"{document['rate']:.15g} per second"]
-    if document["maxBytesPerSecond"] is not None:
-        limits.append(f"{format_size(int(document['maxBytesPerSecond']))}/s")
-    messages = f"{counted(document['messages'], 'message')} ({format_size(document['payloadBytes'])} of payload)"
-    sentence = f"{messages} would be {PARTICIPLES[verb]}."
-    if document["seconds"] < 1:
-        return sentence
-    return f"{sentence} At {' and '.join(limits)}, that takes at least {format_duration(document['seconds'])}."

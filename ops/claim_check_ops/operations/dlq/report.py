@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import asdict, dataclass, field
-from functools import reduce
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, Literal
 
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ErrorCode
 from claim_check.inbox import InboxReader, InboxRow, Status
 from claim_check.messages.delivery import is_fifo
 from claim_check_ops.operations.dlq.order import Place, can_lose_order, overtaking, unread_places
-from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import (
-    AT_LIMIT,
     ArchiveSource,
     DeadLetterQueue,
     Source,
@@ -24,14 +21,12 @@ from claim_check_ops.operations.dlq.queue import (
     is_at_limit,
     without_body,
 )
-from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Verb, other_queues_left_out
 from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, Why, public_code
 from claim_check_ops.operations.events.attempts import Baseline, CrashWatch, has_failed_since
-from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.notes import Note
-from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import camel_case, common_text, counted, format_duration, format_size
+from claim_check_ops.shell.text import camel_case
 
 Outcome = Literal["open", "completed", "failed"]
 
@@ -339,77 +334,3 @@ class Accounts:
             self.note_stayed(message, Note(Why.ARRIVED_MEANWHILE))
             return False
         return True
-
-
-# --- The report in words ---------------------------------------------------------------------------------------------
-
-
-class Cause(NamedTuple):
-    """Messages that aren't sent for one reason. ``text`` has "…" where their explanations differ."""
-
-    code: str
-    text: str
-    messages: list[DeadLetteredMessage]
-
-
-def by_cause(unsent: Iterable[Stayed | Planned]) -> list[Cause]:
-    groups: dict[tuple[str, str], list[Stayed | Planned]] = {}
-    for entry in unsent:
-        groups.setdefault((entry.code, without_values(entry.text)), []).append(entry)
-    causes = [
-        Cause(code, reduce(common_text, (one.text for one in entries)), [one.message for one in entries])
-        for (code, _), entries in groups.items()
-    ]
-    return sorted(causes, key=lambda cause: -len(cause.messages))
-
-
-def report_lines(report: Report, verb: Verb = "redrive") -> list[str]:
-    names = [copy.message_id or copy.sqs_message_id for copy in report.failed]
-    failed = [f"Failed again: {', '.join(names[:NAMES_SHOWN])}{', …' if names[NAMES_SHOWN:] else '.'}"] if names else []
-    return [*outcome_lines(report, verb), *failed, *attention_lines(report, verb)]
-
-
-def outcome_lines(report: Report, verb: Verb = "redrive") -> list[str]:
-    took = f" in {format_duration(report.seconds)}" if report.seconds >= 1 else ""
-    sent = f"{counted(len(report.moved), 'message')} ({format_size(report.payload_bytes)} of payload){took}"
-    lines = [f"{verb.capitalize()} {report.run} sent {sent if report.moved else 'no messages'}."]
-    if outcomes := report.outcomes():
-        names = {"open": "not known yet"}
-        counts = ", ".join(f"{number:,} {names.get(name, name)}" for name, number in outcomes.items())
-        lines.append(f"Outcome: {counts}.")
-    facts = {
-        f"saved in the inbox, so that `{suggest('inbox rerun')}` can process what was skipped": report.saved,
-        "deleted because the work is already completed": len(report.completed),
-        "read but not selected": report.not_selected.total(),
-    }
-    return lines + _counted_facts(facts)
-
-
-def attention_lines(report: Report, verb: Verb = "redrive") -> list[str]:
-    unhandled = "not found. Another operator may be reading the queue, or may have redriven or deleted messages"
-    facts = {
-        f"previewed but {'left in the dead-letter queue' if report.stopped else unhandled}": len(report.unhandled),
-        "sent but not deleted; run the command again to finish": len(report.not_deleted),
-        "left hidden until the visibility timeout ends": len(report.hidden),
-    }
-    lines = [*_counted_facts(facts), *_reordered_groups(report)]
-    if report.unseen:
-        why = AT_LIMIT if report.at_limit else f"{WHY_UNSEEN}. Run the command again"
-        lines.append(f"About {report.unseen:,} more could not be received: {why}.")
-    lines += other_queues_left_out(report.other_queues, verb)
-    if report.stopped is not None:
-        lines.append(f"Stopped: {report.stopped}.")
-    return lines
-
-
-def _counted_facts(facts: Mapping[str, int]) -> list[str]:
-    return [f"{counted(number, 'message was', 'messages were')} {text}." for text, number in facts.items() if number]
-
-
-def _reordered_groups(report: Report) -> Iterator[str]:
-    if ahead := set(report.out_of_order()):
-        groups = sorted({place.group or "-" for place in report.places if place.id in ahead})
-        yield (
-            f"Warning: {counted(len(ahead), 'message')} may be out of order, because an earlier event failed again, "
-            f"was sent later, or was not sent. Check {counted(len(groups), 'FIFO group')}: {', '.join(groups)}."
-        )

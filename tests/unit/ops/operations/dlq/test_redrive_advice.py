@@ -4,7 +4,8 @@ from collections import Counter
 
 from claim_check import RetryLater
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
-from claim_check_ops.operations.dlq.report import Report, report_lines
+from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.dlq.summaries import report_lines
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld
 

@@ -1,0 +1,167 @@
+"""Summarizes a listing, a preview, and a redrive's report in words, for both the CLI and the console."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from functools import reduce
+from typing import Final, NamedTuple
+
+from claim_check.errors import ErrorCode
+from claim_check.spec.limits import DAY_SECONDS
+from claim_check_ops.operations.dlq.planner import Planned
+from claim_check_ops.operations.dlq.queue import AT_LIMIT
+from claim_check_ops.operations.dlq.report import Report, Stayed
+from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Document, Verb, other_queues_left_out
+from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, LOAD_GIVEN_UP, NEWER_UPLOAD, REPLACED, ROW_EXPIRED
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.text import common_text, counted, format_duration, format_size
+
+REDRIVE_NEEDS_A_CHANGE: Final = "A redrive sends the same file, so it helps only after the handler has changed."
+_DEPEND_ON_SETTINGS: Final = frozenset({ErrorCode.INVALID_ENVELOPE, ErrorCode.UNTRUSTED_REFERENCE})
+PARTICIPLES: Final = {"redrive": "redriven", "rerun": "rerun"}
+
+
+# --- A listing --------------------------------------------------------------------------------------------------------
+
+
+def why_it_stays(step: Planned) -> str:
+    return f"{'A redrive holds it back' if step.must_be_named else 'It cannot be redriven'}: {step.text}."
+
+
+def file_is_at_fault(document: Document) -> bool:
+    return bool(document["invalidPayload"] and document["replace"])
+
+
+def group_facts(document: Document) -> Iterator[str]:
+    names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > NAMES_SHOWN else "")
+    times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
+    yield times if names == "-" else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"
+    advice = document["loadAdvice"]
+    if document["committedItems"] and document["messages"] == 1:
+        items = counted(document["committedItems"], "item is", "items are")
+        yield f"Partly loaded: {items} committed. {advice}".strip()
+    elif document["partlyLoaded"]:
+        events = counted(document["partlyLoaded"], "event is", "events are")
+        details = "see below" if document["partlyLoadedEvents"] else "--messages lists all"
+        yield f"{events} partly loaded, with items committed; {details}. {advice}".strip()
+    yield from document["otherUploads"]
+    if document["reason"] == ErrorCode.CONFLICT and not (document["error"] or document["otherUploads"]):
+        yield "An earlier event has the same ID or idempotency key, but different content."
+    why = f" ({', '.join(document['why'])})" if document["why"] else ""
+    if document["obsolete"]:
+        yield f"A redrive sends nothing, and deletes the obsolete messages{why}."
+        return
+    depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
+    if depends_on_settings:
+        why = f" with the consumer's current settings{why}"
+    days = document["redriveLeftDays"]
+    is_too_late = document["canBeSentBack"] == "no" and ErrorCode.MISSING_PAYLOAD in document["why"]
+    expiry = ""
+    if days is not None and days > 0 and not is_too_late:
+        expiry = f" Retention ends in {format_duration(days * DAY_SECONDS)}."
+    rest = f" The preview checks the other {document['unchecked']:,}." if document["unchecked"] else ""
+    yield f"{_verdict(document)}{why}.{rest}{expiry}"
+    if depends_on_settings:
+        yield "To accept another producer's messages, change the consumer's ForeignMessages, deploy, and redrive."
+
+
+def _verdict(document: Document) -> str:
+    obstacles = set(document["why"]) - {ALREADY_COMPLETED, REPLACED}
+    is_held_back = obstacles <= {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}  # the operator can name these
+    if document["unchecked"]:
+        staying = document["checkedAndStaying"]
+        lead = f"Of the {document['checked']} that were checked"
+        if not staying:
+            may_be_obsolete = document["why"] or document["otherUploads"]
+            return f"{lead}, {'a redrive would leave none behind' if may_be_obsolete else 'all can be redriven'}"
+        return f"{lead}, {staying} {'would be held back' if is_held_back else 'cannot be redriven'}"
+    if document["canBeSentBack"] == "no":
+        return "Held back" if is_held_back else "Cannot be redriven"
+    has_obsolete = obstacles != set(document["why"])  # the JSON says "yes", because a redrive leaves none behind
+    return "Some can be redriven" if has_obsolete or document["canBeSentBack"] == "some" else "Can be redriven"
+
+
+# --- A preview, and a report ------------------------------------------------------------------------------------------
+
+
+def estimate(document: Document, verb: Verb = "redrive") -> str:
+    limits = [] if document["rate"] is None else [f"{document['rate']:.15g} per second"]
+    if document["maxBytesPerSecond"] is not None:
+        limits.append(f"{format_size(int(document['maxBytesPerSecond']))}/s")
+    messages = f"{counted(document['messages'], 'message')} ({format_size(document['payloadBytes'])} of payload)"
+    sentence = f"{messages} would be {PARTICIPLES[verb]}."
+    if document["seconds"] < 1:
+        return sentence
+    return f"{sentence} At {' and '.join(limits)}, that takes at least {format_duration(document['seconds'])}."
+
+
+class Cause(NamedTuple):
+    """Messages that aren't sent for one reason. ``text`` has "…" where their explanations differ."""
+
+    code: str
+    text: str
+    messages: list[DeadLetteredMessage]
+
+
+def by_cause(unsent: Iterable[Stayed | Planned]) -> list[Cause]:
+    groups: dict[tuple[str, str], list[Stayed | Planned]] = {}
+    for entry in unsent:
+        groups.setdefault((entry.code, without_values(entry.text)), []).append(entry)
+    causes = [
+        Cause(code, reduce(common_text, (one.text for one in entries)), [one.message for one in entries])
+        for (code, _), entries in groups.items()
+    ]
+    return sorted(causes, key=lambda cause: -len(cause.messages))
+
+
+def report_lines(report: Report, verb: Verb = "redrive") -> list[str]:
+    names = [copy.message_id or copy.sqs_message_id for copy in report.failed]
+    failed = [f"Failed again: {', '.join(names[:NAMES_SHOWN])}{', …' if names[NAMES_SHOWN:] else '.'}"] if names else []
+    return [*outcome_lines(report, verb), *failed, *attention_lines(report, verb)]
+
+
+def outcome_lines(report: Report, verb: Verb = "redrive") -> list[str]:
+    took = f" in {format_duration(report.seconds)}" if report.seconds >= 1 else ""
+    sent = f"{counted(len(report.moved), 'message')} ({format_size(report.payload_bytes)} of payload){took}"
+    lines = [f"{verb.capitalize()} {report.run} sent {sent if report.moved else 'no messages'}."]
+    if outcomes := report.outcomes():
+        names = {"open": "not known yet"}
+        counts = ", ".join(f"{number:,} {names.get(name, name)}" for name, number in outcomes.items())
+        lines.append(f"Outcome: {counts}.")
+    facts = {
+        f"saved in the inbox, so that `{suggest('inbox rerun')}` can process what was skipped": report.saved,
+        "deleted because the work is already completed": len(report.completed),
+        "read but not selected": report.not_selected.total(),
+    }
+    return lines + _counted_facts(facts)
+
+
+def attention_lines(report: Report, verb: Verb = "redrive") -> list[str]:
+    unhandled = "not found. Another operator may be reading the queue, or may have redriven or deleted messages"
+    facts = {
+        f"previewed but {'left in the dead-letter queue' if report.stopped else unhandled}": len(report.unhandled),
+        "sent but not deleted; run the command again to finish": len(report.not_deleted),
+        "left hidden until the visibility timeout ends": len(report.hidden),
+    }
+    lines = [*_counted_facts(facts), *_reordered_groups(report)]
+    if report.unseen:
+        why = AT_LIMIT if report.at_limit else f"{WHY_UNSEEN}. Run the command again"
+        lines.append(f"About {report.unseen:,} more could not be received: {why}.")
+    lines += other_queues_left_out(report.other_queues, verb)
+    if report.stopped is not None:
+        lines.append(f"Stopped: {report.stopped}.")
+    return lines
+
+
+def _counted_facts(facts: Mapping[str, int]) -> list[str]:
+    return [f"{counted(number, 'message was', 'messages were')} {text}." for text, number in facts.items() if number]
+
+
+def _reordered_groups(report: Report) -> Iterator[str]:
+    if ahead := set(report.out_of_order()):
+        groups = sorted({place.group or "-" for place in report.places if place.id in ahead})
+        yield (
+            f"Warning: {counted(len(ahead), 'message')} may be out of order, because an earlier event failed again, "
+            f"was sent later, or was not sent. Check {counted(len(groups), 'FIFO group')}: {', '.join(groups)}."
+        )
