@@ -338,18 +338,26 @@ def group_lines(document: Document) -> Iterator[str]:
         yield from wrapped("There are more files; --messages lists all.", indent=4)
     if file_is_at_fault(document):
         which = "the file" if document["messages"] == 1 else "each file (--messages lists their IDs)"
-        yield from wrapped(f"Correct {which} and replace it:", indent=4)
-        yield from wrapped_command(document["replace"], indent=6)
+        yield from wrapped(f"Correct {which} and replace it.", indent=4)
+        yield from _replace_lines(document)
         if document["canBeSentBack"] != "no":
             yield from wrapped(REDRIVE_NEEDS_A_CHANGE, indent=4)
     yield from wrapped_command(document["next"], indent=6)
     if document["messages"] > 1 and document["next"] != document["preview"]:  # `show` explains only one of them
         yield from wrapped_command(document["preview"], indent=6)
     if document["replace"] and not file_is_at_fault(document):
-        yield from wrapped("If the file is at fault, replace it with a corrected or restored one:", indent=4)
-        yield from wrapped_command(document["replace"], indent=6)
+        yield from wrapped("If the file is at fault, replace it with a corrected or restored one.", indent=4)
+        yield from _replace_lines(document)
     if document["messages"] > 1:
         yield from _load_lines(document)
+
+
+def _replace_lines(document: Document) -> Iterator[str]:
+    if document["messages"] > 1:  # another event's file would be loaded as this one's
+        event = document["replaceFor"]
+        file = f" ({event['file']})" if event["file"] else ""
+        yield from wrapped(f"For {event['messageId']} of tenant {event['tenantId']}{file}:", indent=4)
+    yield from wrapped_command(document["replace"], indent=6)
 
 
 def _load_lines(document: Document) -> Iterator[str]:

@@ -310,7 +310,17 @@ class Groups:
                 "next": command("show", first.id) if can_be_sent_back == "no" else preview,
                 "preview": preview,
                 "replace": None if replaceable is None else command("replace", replaceable.id, "FILE"),
+                "replaceFor": None if replaceable is None else self._identity(replaceable),
             }
+
+    def _identity(self, message: DeadLetteredMessage) -> Document:
+        files = files_of(self._dlq.settings, message) if self._reveal else []
+        return {
+            "sqsMessageId": message.id,
+            "messageId": message.event_id,
+            "tenantId": message.tenant_id,
+            "file": next(iter(files), None),
+        }
 
 
 def _earliest(*times: float | None) -> float | None:

@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check import EventStates, Inline, PermanentError, RetryLater
-from claim_check.errors import InvalidSetting, PublishError, Unavailable
+from claim_check.errors import InvalidPayload, InvalidSetting, PayloadTooLarge, PublishError, Unavailable
 from claim_check.foreign.extended_client import POINTER_CLASS
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.publish.sender import Published
@@ -25,6 +25,7 @@ from tests.support.drop_world import DROPS, LOCATIONS, notification
 from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, size, text
 from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, TTL_SECONDS
 from tests.support.loads import load_as_loop
+from tests.support.partner_world import PartnerWorld
 from tests.support.replacements import BAD, BROKEN, CORRECTED, ReplacementWorld, Row, csv_file, load, save
 
 COMMITTED = dict.fromkeys(range(1, BAD), 1)
@@ -146,6 +147,21 @@ def test_dlq_list_omits_the_count_of_committed_items_when_several_events_are_par
     (group,) = run("list", "--json")["groups"]
     assert (group["partlyLoaded"], group["committedItems"]) == (2, None)
     assert "2 events are partly loaded" in run("list")
+
+
+@pytest.mark.parametrize("handler_rejects_file", [False, True])
+def test_dlq_list_names_the_file_that_a_groups_replace_command_is_for(tmp_path, monkeypatch, handler_rejects_file):
+    world = PartnerWorld(tmp_path)
+    names = {"acme/a.csv": b"a", "acme/b.csv": b"b"}
+    world.handler = Mock(side_effect=(InvalidPayload if handler_rejects_file else PayloadTooLarge)("no"))
+    for key, content in names.items():
+        world.upload(content, key)
+    command = Command(world, tmp_path, monkeypatch)
+    listed = {one["sqsMessageId"]: one for one in command.run("list", "--messages", "--reveal", "--json")["messages"]}
+    pattern = r"For (\S+) of tenant acme(?: \((\S+)\))?: claim-check dlq replace (\S+) FILE"
+    ((event, file, identity),) = re.findall(pattern, " ".join(command.run("list", "--reveal").split()))
+    assert (event, [file]) == (listed[identity]["messageId"], listed[identity]["files"])
+    assert re.findall(pattern, " ".join(command.run("list").split())) == [(event, "", identity)]
 
 
 def test_dlq_list_suggests_the_foreign_messages_setting_for_a_non_envelope_body(world, run):
