@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from claim_check.messages.envelope_codec import decode
@@ -14,6 +15,10 @@ if TYPE_CHECKING:
     from claim_check.messages.envelope import Envelope
 
 _BODIES = b"SELECT body FROM claim_check.outbox WHERE starts_with(key, %s) ORDER BY staged_at, key"
+_DELAYED = (
+    b"SELECT body, due_at FROM claim_check.outbox WHERE starts_with(key, %s) AND state = 'SCHEDULED' "
+    b"ORDER BY staged_at, key"
+)
 
 
 def connect(url: str) -> Connection:
@@ -39,3 +44,7 @@ class DatabaseOfTest(OwnDatabase):
     def staged(self, key_prefix: str) -> list[Envelope]:
         """Return the committed envelopes of one outbox, which is identified by the ``key_prefix`` of its rows."""
         return [decode(body) for (body,) in self.execute(_BODIES, [key_prefix])]
+
+    def delayed(self, key_prefix: str) -> list[tuple[str, datetime]]:
+        """Return the body and the due time of each delayed event of one outbox."""
+        return [(body, due.astimezone(UTC)) for body, due in self.execute(_DELAYED, [key_prefix])]

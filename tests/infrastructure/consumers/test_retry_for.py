@@ -12,6 +12,7 @@ from aws_cdk import Duration
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Annotations, Match, Template
 
+from claim_check.testing.world import queue_limits
 from claim_check_cdk import (
     ClaimCheckPipeline,
     FifoOptions,
@@ -318,3 +319,14 @@ def test_the_example_stacks_retry_longer_in_production(environment: str, seconds
     app = cdk.App(context={**flags(), "claim-check:environment": environment})
     retry_for = Settings.from_context(app.node).retry_for
     assert (retry_for and retry_for.to_seconds()) == seconds
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+@pytest.mark.parametrize("minutes", [None, 30])
+def test_the_test_kit_has_the_limits_of_a_default_pipelines_queue(minutes: int | None, *, fifo: bool) -> None:
+    stack = new_stack()
+    pipeline(stack, fifo=FIFO if fifo else None, retry_for=minutes and Duration.minutes(minutes))
+    queues = Template.from_stack(stack).find_resources("AWS::SQS::Queue").values()
+    (queue,) = (one["Properties"] for one in queues if "RedrivePolicy" in one["Properties"])
+    limits = queue_limits(fifo=fifo, retry_for_seconds=60 * (minutes or 0))
+    assert limits == (queue["MessageRetentionPeriod"], queue["RedrivePolicy"]["maxReceiveCount"])

@@ -2,13 +2,14 @@
 
 import asyncio
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 
 import pytest
 
 from claim_check import AlreadyStaged, Event, Table
 from claim_check.dynamodb.writes import TableWrite
-from claim_check.testing import InMemoryOutbox, run_batch, run_ingest
+from claim_check.testing import InMemoryOutbox, run, run_batch, run_ingest
 
 # --- Staged twice -----------------------------------------------------------------------------------------------------
 # Two messages of one run stage the same event, and the outbox of the test treats it as a deployed one does.
@@ -123,3 +124,32 @@ def test_a_decimal_key_and_an_equal_float_key_refer_to_the_same_row():
         with outbox.transaction() as tx:
             tx.put(ROWS, {"pk": number})
     assert outbox.rows("rows") == [{"pk": 0.1}]
+
+
+# --- Delayed events ---------------------------------------------------------------------------------------------------
+
+
+PAST = datetime(2026, 7, 6, 12, 0, 0, 123_457, tzinfo=timezone(timedelta(hours=2)))
+
+
+def stage_reminders(outbox, tx):
+    """Stage delayed events around an ordinary one, and return the times that a test should see."""
+    tomorrow = datetime.now(UTC) + timedelta(days=1)
+    outbox.stage(billed("past"), tx, deliver_at=PAST)
+    outbox.stage(billed("now"), tx)
+    outbox.stage(billed("due"), tx, deliver_at=tomorrow)
+    outbox.stage(Event("Billed", tenant_id="other", message_id="due", payload=b""), tx, deliver_at=PAST)
+    return {"past": PAST, "due": tomorrow, "other#due": PAST}
+
+
+def test_a_result_has_the_times_of_the_delayed_events_that_committed():
+    outbox, expected = InMemoryOutbox(), []
+    result = run(lambda _, tx: expected.append(stage_reminders(outbox, tx)), crashes=1)
+    assert (result.deliver_at, len(result.staged)) == (expected[1], 4)
+
+
+def test_an_outbox_has_the_times_of_its_delayed_events(store_url):
+    outbox = InMemoryOutbox(database=store_url)
+    with outbox.transaction() as tx:
+        expected = stage_reminders(outbox, tx)
+    assert outbox.deliver_at == expected
