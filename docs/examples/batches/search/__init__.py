@@ -1,0 +1,1 @@
+"""Keeps a search index of orders."""
