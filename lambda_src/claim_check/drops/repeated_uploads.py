@@ -43,7 +43,7 @@ from claim_check.errors import (
     Unavailable,
     UnsupportedVersion,
 )
-from claim_check.handler.progress import START_FILE_OVER
+from claim_check.handler.loads.progress import START_FILE_OVER
 from claim_check.messages.dropped_files import event_of, identity_of, location_of
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check.messages.envelope_codec import encode

@@ -24,8 +24,8 @@ from claim_check.handler.commit import LostRace, is_interruption
 from claim_check.handler.outages import Outages
 
 if TYPE_CHECKING:
+    from claim_check.handler.loads.progress import Progress
     from claim_check.handler.message import Message
-    from claim_check.handler.progress import Progress
     from claim_check.runtime import Deadline
     from claim_check.sharing.turns import Turn
 

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.errors import InvalidSetting, PublishError, Unavailable, UntrustedReference
 from claim_check.messages.event import Content, Event, Id, guess_content_type, id_text
 from claim_check.messages.payload_kinds import Claim, Inline
-from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.payloads.decompression import payload_body
 from claim_check.payloads.download import Download
 from claim_check.payloads.payload import Payload, verified
 from claim_check.payloads.source import opened
 from claim_check.payloads.verified_stream import VerifiedStream, open_stream
 from claim_check.payloads.writer import PayloadWriter
+from claim_check.private_apis.credential_errors import credential_errors_as
 from claim_check.spec.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
 from claim_check.spec.wire_format import Compression
 

@@ -22,12 +22,12 @@ from claim_check.messages.event import (
 )
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads import source as payload_source
-from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.payloads.handover import failure_of
 from claim_check.payloads.sections import Section
 from claim_check.payloads.source import OnProgress, PayloadSource, Readable
 from claim_check.payloads.watched_files import WatchedFile
 from claim_check.payloads.writer import PayloadWriter
+from claim_check.private_apis.credential_errors import credential_errors_as
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.runtime import Runtime, published_to
 from claim_check.settings import InlineMode, WireFormat

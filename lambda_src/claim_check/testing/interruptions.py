@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from claim_check.handler.loads.loads import SimulatedConflict
-from claim_check.handler.progress import Paused, Progress
+from claim_check.handler.loads.progress import Paused, Progress
 from claim_check.inbox import Position
 
 

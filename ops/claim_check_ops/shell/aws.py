@@ -17,7 +17,7 @@ from claim_check.aws.failures import code_of, kind_of
 from claim_check.aws.session import session_hooks, shared
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.messages.delivery import is_fifo, queue_name
-from claim_check.payloads.credential_errors import is_expiry
+from claim_check.private_apis.credential_errors import is_expiry
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
 
 if TYPE_CHECKING:

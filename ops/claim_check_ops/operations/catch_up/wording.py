@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from claim_check.handler.progress import START_FILE_OVER
+from claim_check.handler.loads.progress import START_FILE_OVER
 from claim_check_ops.operations.events.advice import IF_FILES_ARE_SHARED
 from claim_check_ops.operations.notes import Code
 

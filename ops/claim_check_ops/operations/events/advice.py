@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from claim_check.errors import WAITING
-from claim_check.handler.progress import START_FILE_OVER, START_OVER
+from claim_check.handler.loads.progress import START_FILE_OVER, START_OVER
 from claim_check.inbox import InboxRow, Status
 from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
