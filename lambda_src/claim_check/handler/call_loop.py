@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
-from claim_check.errors import ChecksumMismatch, DeadlineExceeded, NoTurn, Unavailable
+from claim_check.errors import ChecksumMismatch, ConsumeError, DeadlineExceeded, NoTurn, Unavailable
 from claim_check.handler.commit import (
     MAX_CALLS,
     CommitUnavailable,
@@ -26,6 +26,7 @@ from claim_check.handler.commit import (
     TransactionConflict,
     report_repeat,
 )
+from claim_check.inbox.rows import PAUSED
 from claim_check.payloads.room import StartOver
 from claim_check.runtime import blocking_call
 from claim_check.spec.backoff import Backoff
@@ -50,6 +51,13 @@ _NO_TURN: Final = (
 )
 
 _Result = TypeVar("_Result")
+
+
+class Paused(ConsumeError):
+    """The handler was stopped after a commit. The next delivery of the message resumes the load."""
+
+    code = PAUSED
+    refunded = True
 
 
 class CallLoop:

@@ -8,9 +8,9 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from claim_check.errors import InvalidSetting, LostLease
+from claim_check.handler.call_loop import Paused
 from claim_check.handler.calling import deciding_error
 from claim_check.handler.commit import LostRace, TransactionConflict
-from claim_check.handler.loads.progress import Paused
 from claim_check.payloads.room import StartOver
 
 if TYPE_CHECKING:

@@ -12,6 +12,7 @@ name in ``tests/unit/private_apis``, except for those that need PostgreSQL, whos
     shared_loop          asyncio's functions that set the current loop and task
     log_keys             The attributes of Powertools' log formatter
     botocore_fixes       botocore's connection pools, parsers, loaders, and credentials
+    credential_errors    The frames and the wording of botocore's errors
     psycopg_statements   Connection._start_query, and the frames above it (test_sql_resets.py)
     django_connections   Django's health checks and atomic blocks (test_sql_applications.py)
     sqlalchemy_engines   SQLAlchemy's pooled connections (test_sql_applications.py)

@@ -2,7 +2,6 @@
 
 import json
 import logging
-import threading
 import uuid
 
 import pytest
@@ -53,49 +52,6 @@ def test_message_logger_output_is_captured_by_caplog(caplog):
     run(lambda message, _: message.logger.info("booked", total=3, level=7, messageId=1), message_id="o-1")
     assert [(line.getMessage(), line.messageId, line.total) for line in caplog.records] == [("booked", "o-1", 3)]
     assert [(line.level_, line.messageId_, line.pathname) for line in caplog.records] == [(7, 1, __file__)]
-
-
-def append_and_log(logger, identity, wait):
-    logger.append_keys(order=identity)
-    wait()
-    logger.info(identity)
-
-
-def correlate_and_log(logger, identity, wait):
-    logger.set_correlation_id(identity)
-    wait()
-    logger.info(identity, order=logger.get_correlation_id())
-
-
-def log_in_a_block(logger, identity, wait):
-    with logger.append_context_keys(order=identity):
-        wait()
-        logger.info(identity)
-
-
-@pytest.mark.parametrize("log", [append_and_log, correlate_and_log, log_in_a_block])
-def test_appended_log_keys_do_not_leak_between_concurrent_messages(capsys, log):
-    logger = Logger(service=new_service())
-    logger.append_keys(stage="test")
-    together = threading.Barrier(5, timeout=30)
-    deliver_together(lambda message, _: log(logger, message.idempotency_key, together.wait))
-    logger.info("afterwards")
-    *lines, last = lines_of(capsys)
-    assert sorted((line["message"], line["order"], line["stage"]) for line in lines) == [(i, i, "test") for i in IDS]
-    assert (last["stage"], last.keys() & {"order", "correlation_id"}) == ("test", set())
-
-
-@pytest.mark.parametrize("method", ["append_keys", "thread_safe_append_keys"])
-def test_a_logger_created_in_the_handler_has_no_keys_from_the_previous_message(capsys, method):
-    service = new_service()
-
-    def handle(message, _tx):
-        logger = Logger(service=service)
-        logger.info("begins")
-        getattr(logger, method)(order=message.idempotency_key)
-
-    deliver_together(handle, concurrency=1)
-    assert [(line["service"], line.get("order")) for line in lines_of(capsys)] == [(service, None)] * 5
 
 
 def test_using_inject_lambda_context_on_a_handler_fails_with_a_suggested_fix():

@@ -1,1 +1,1 @@
-"""Implements `tx.load`. This package is imported only when a handler calls it."""
+"""Implements `tx.load`. Start at `loads`. A handler that has no load never imports this package."""

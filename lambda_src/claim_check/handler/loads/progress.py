@@ -7,13 +7,13 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, WorkerStopped
+from claim_check.errors import InvalidPayload, InvalidSetting, WorkerStopped
+from claim_check.handler.call_loop import CallLoop, Paused
 from claim_check.handler.commit import is_interruption
-from claim_check.inbox.rows import PAUSED, Position
+from claim_check.inbox.rows import Position
 from claim_check.spec.stored_formats import is_of_load
 
 if TYPE_CHECKING:
-    from claim_check.handler.call_loop import CallLoop
     from claim_check.runtime import Deadline
     from claim_check.telemetry.message_log import MessageLog
 
@@ -38,13 +38,6 @@ _BEGUN_AS_LOOP: Final = (
     "wasn't called. Fix: deploy the previous handler with claim-check-sqs 0.21 until the load has finished, and "
     f"redrive the message if it's dead-lettered; {SKIP_FIX}. To start over, {START_OVER}"
 )
-
-
-class Paused(ConsumeError):
-    """The handler was stopped after a commit. The next delivery of the message resumes the load."""
-
-    code = PAUSED
-    refunded = True
 
 
 class _Loads(Protocol):
