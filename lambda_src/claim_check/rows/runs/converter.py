@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -9,11 +10,12 @@ from datetime import date, datetime, time
 from decimal import Decimal
 from functools import lru_cache, partial
 from itertools import compress, repeat
-from operator import not_
+from operator import is_, not_
 from typing import Any, Final, NamedTuple
+from uuid import UUID
 
 from claim_check.rows.cell_readers import CACHED_CELLS, CellReader, CellReaders, Clue
-from claim_check.rows.field_types import ANY, DATE, DATETIME, DECIMAL, FLOAT, INTEGER, STRING
+from claim_check.rows.field_types import ANY, DATE, DATETIME, DECIMAL, FLOAT, INTEGER, STRING, UNIQUE_ID
 from claim_check.rows.formats import Table
 from claim_check.rows.instances import InstancePlanner
 from claim_check.rows.models import Field, Model
@@ -107,6 +109,8 @@ class PlainColumns:
             return self._from_texts(field, cells)
         if field.type is INTEGER and cell_types == {int} and max(map(abs, cells)) <= sys.maxsize:
             return Column(cells)
+        if field.type is DECIMAL and cell_types == {float} and all(map(math.isfinite, cells)):
+            return Column(list(map(Decimal, map(repr, cells))))
         if field.type.notation is NUMBERS and str not in cell_types:
             return Column(list(map(field.type.convert, cells)))
         return None
@@ -123,7 +127,7 @@ class PlainColumns:
             return self._parsed(field, cells, _DATES, date.fromisoformat)
         if field.type is DATETIME and self._allows_iso_dates:
             return self._parsed(field, cells, _TIMESTAMPS, datetime.fromisoformat)
-        return None
+        return Column(list(map(UUID, cells))) if field.type is UNIQUE_ID else None
 
     def _parsed(
         self, field: Field, cells: Sequence[str], pattern: re.Pattern[str], parse: Callable[[str], object]
@@ -354,4 +358,6 @@ def _depends_on_order(column: Column, is_proved: Callable[[Clue], bool] | None) 
 def _as_dicts(values: Mapping[str, Sequence[Any]]) -> Iterable[dict[str, Any]]:
     """Regroup each field's values by row, leaving out those that are `ABSENT`."""
     named_values = map(zip, repeat(list(values)), zip(*values.values(), strict=True))
+    if not any(any(map(is_, column, repeat(ABSENT))) for column in values.values()):
+        return map(dict, named_values)
     return ({name: value for name, value in row if value is not ABSENT} for row in named_values)

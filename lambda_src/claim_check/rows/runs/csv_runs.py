@@ -32,7 +32,7 @@ class CsvRuns:
         self._splitting = Attempts()  # if one pass over the file gives up, later ones don't try
         self._joining = Attempts()
 
-    def read(self, text: Iterable[NumberedBlock], check_multiline: MultilineCheck) -> Iterator[Stretch]:
+    def read(self, text: Iterable[NumberedBlock], check_multiline: MultilineCheck | None) -> Iterator[Stretch]:
         """Split each block into columns if its syntax is simple. Otherwise parse it, and join its rows into runs."""
         blocks = _Blocks(_cut_below(self._header_line, text))
         for block in blocks:
