@@ -99,9 +99,12 @@ def _powertools() -> peers.Entry:
     config = idempotency.IdempotencyConfig(event_key_jmespath="messageId")
     processor = batch.BatchProcessor(event_type=batch.EventType.SQS)
 
-    @idempotency.idempotent_function(data_keyword_argument="record", persistence_store=store, config=config)
-    def handle(record: Any) -> None:
+    def process(record: Any) -> None:
         _call_api([_order_in(record.body)])
+
+    handle = idempotency.idempotent_function(
+        process, data_keyword_argument="record", persistence_store=store, config=config
+    )
 
     def entry(event: Any, context: Any) -> Any:
         config.register_lambda_context(context)
