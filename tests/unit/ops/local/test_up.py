@@ -15,7 +15,7 @@ import pytest
 from typer.testing import CliRunner
 
 from claim_check_ops.cli import app
-from claim_check_ops.local import commands, running
+from claim_check_ops.local import commands, running, wait_until
 from claim_check_ops.local.postgres import CONTEXT
 
 SETTINGS = json.dumps({f"CLAIM_CHECK_SETTING_{number}": "value" for number in range(20)})
@@ -154,3 +154,12 @@ def test_local_deploy_needs_a_running_emulator():
 def test_local_deploy_refuses_an_emulator_that_is_starting(variables):
     with running.announce(variables):
         assert "still starting" in why_not_deployed()
+
+
+# --- Waiting ----------------------------------------------------------------------------------------------------------
+
+
+def test_wait_until_returns_the_first_true_value_or_times_out():
+    assert wait_until(iter([None, 0, 3]).__next__, what="a number", interval=0) == 3
+    with pytest.raises(TimeoutError, match="nothing"):
+        wait_until(lambda: None, what="nothing", timeout=0)

@@ -6,6 +6,7 @@ import hashlib
 import json
 import os
 import re
+import runpy
 import shlex
 import shutil
 import subprocess
@@ -184,3 +185,25 @@ def test_init_reports_a_folder_that_cannot_be_checked(tmp_path, monkeypatch):
     monkeypatch.setattr(type(tmp_path), "iterdir", deny)  # file modes don't stop root
     refused = init(tmp_path)
     assert (refused.exit_code, "(Permission denied)" in refused.stderr) == (2, True)
+
+
+# --- The settings of a new project's tests ----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("variables, expected", [({}, "false"), ({"CDK_VALIDATION": "true"}, "true")])
+def test_validation_is_off_unless_you_ask_for_it(variables, expected, monkeypatch):
+    environment = dict(variables)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "environ", environment)
+        runpy.run_path(str(ROOT / "ops/claim_check_ops/project/conftest.py"))
+    assert environment["CDK_VALIDATION"] == expected
+
+
+def test_app_py_gets_the_variables_that_the_cdk_cli_would_set(monkeypatch):
+    environment = {"CDK_CONTEXT_JSON": '{"stage": "test"}'}
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "environ", environment)
+        runpy.run_path(str(ROOT / "ops/claim_check_ops/project/conftest.py"))
+    assert environment.keys() >= {"CDK_DEFAULT_ACCOUNT", "CDK_DEFAULT_REGION"}
+    flags = json.loads((ROOT / "ops/claim_check_ops/project/cdk.json").read_text())["context"]
+    assert json.loads(environment["CDK_CONTEXT_JSON"]) == flags | {"stage": "test"}

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import multiprocessing
 import os
 import signal
 import subprocess
 import sys
 import time
 import urllib.request
+import weakref
 from collections.abc import Callable
+from multiprocessing.context import ForkContext, ForkProcess
+from multiprocessing.pool import Pool
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -22,6 +26,7 @@ from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.shell import process
+from claim_check_ops.shell.signals import terminable_pools
 
 ENVIRONMENT = {
     "CLAIM_CHECK_CONSUMER": "c",
@@ -260,3 +265,47 @@ def test_on_macos_forked_workers_find_their_proxies_without_asking_the_system(mo
     with patch.dict(os.environ, clear=True), patch("sys.platform", "darwin"):
         process._export_proxies_before_fork()
         assert urllib.request.getproxies_environment() == (of_system or {"no": "localhost"})
+
+
+# --- How a handler's process pool is ended ----------------------------------------------------------------------------
+
+
+def test_a_contexts_own_process_is_asked_to_end_before_it_is_killed():
+    calls = []
+
+    class Recorded(ForkProcess):
+        def terminate(self):
+            calls.append("terminate")
+
+        def join(self, timeout=None):
+            calls.append(timeout)
+
+        def kill(self):
+            calls.append("kill")
+
+    class Context(ForkContext):
+        Process = Recorded
+
+    with terminable_pools():
+        process = Pool.Process(Context())
+    process.terminate()
+    assert calls == ["terminate", 0.1, "kill"]
+
+
+def test_a_pools_process_is_freed_without_the_garbage_collector():
+    with terminable_pools():
+        reference = weakref.ref(Pool.Process(multiprocessing.get_context("fork")))
+    assert reference() is None
+
+
+@pytest.mark.parametrize("method", ["spawn", "forkserver"])
+def test_other_start_methods_are_left_alone(method):
+    with terminable_pools():
+        assert "terminate" not in vars(Pool.Process(multiprocessing.get_context(method)))
+
+
+def test_the_pool_class_is_restored():
+    before = dict(vars(Pool))
+    with terminable_pools():
+        assert vars(Pool) != before
+    assert vars(Pool) == before

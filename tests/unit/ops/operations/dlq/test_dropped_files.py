@@ -1,18 +1,24 @@
-"""Dead-lettered files of ``load_from``, as a redrive and an erasure see them."""
+"""Dead letters about a bucket's files, as a listing, a redrive, and an erasure see them."""
 
+import json
 from dataclasses import replace
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 
 from claim_check import ForeignMessages
 from claim_check.drops.notifications import claim_of, event_of
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope_codec import encode
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.cli.dlq import group_lines
 from claim_check_ops.operations.dlq import listing
+from claim_check_ops.operations.dlq.ingests import NotificationInspector
+from claim_check_ops.operations.dlq.views import files_of
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.events.dead_letters import Origins
 from claim_check_ops.operations.events.selection import Selection
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, keep_file, notification
@@ -80,3 +86,23 @@ def test_list_reveals_at_most_ten_file_names_for_each_group(world, count):
     (group,) = groups.documents(lambda *_: "")
     printed = "\n".join(group_lines(group))
     assert (printed.count(f"File: s3://{DROPS}/acme/"), "more files" in printed) == (10, count > 10)
+
+
+# --- An ingest's notifications ----------------------------------------------------------------------------------------
+
+
+def test_a_notification_names_its_decoded_key():
+    record = {
+        "eventVersion": "2.1",
+        "eventSource": "aws:s3",
+        "eventName": "ObjectCreated:Put",
+        "eventTime": "2026-07-06T10:00:00.000Z",
+        "s3": {
+            "bucket": {"name": "files"},
+            "object": {"key": "in/Q1+2026.csv", "size": 1, "eTag": "a", "sequencer": "01"},
+        },
+    }
+    delivery = Delivery(sqs_message_id="1", receipt_handle="", body=json.dumps({"Records": [record]}))
+    settings = SimpleNamespace(bucket="files")
+    (message,) = NotificationInspector(settings, Origins(own="queue")).read([delivery], source="queue")
+    assert files_of(settings, message) == ["s3://files/in/Q1 2026.csv"]

@@ -1,5 +1,7 @@
 """What ``dlq redrive``, ``dlq delete``, and ``erase`` say about the messages that they leave or can't vouch for."""
 
+import re
+from collections import Counter
 from dataclasses import replace
 from datetime import UTC, datetime
 from unittest.mock import Mock
@@ -13,13 +15,17 @@ from claim_check.settings import ForeignMessages
 from claim_check.testing.clock import START
 from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.discovery.inventory import NoDeployment
+from claim_check_ops.operations.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.report import Report
+from claim_check_ops.operations.dlq.summaries import report_lines
 from claim_check_ops.operations.erase.erasure import Erasure
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
 from claim_check_ops.operations.events.selection import Selection
-from tests.support.dlq_command import Command
+from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import ARN, DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.harness import TENANT, documents
+from tests.support.replacements import CORRECTED, ReplacementWorld
 
 
 @pytest.fixture
@@ -164,3 +170,129 @@ def test_the_json_of_a_deletion_has_its_warnings(world, command, monkeypatch):
     assert "4,200" in partial_load
     assert inbox.startswith("The inbox could not be updated (throttled)")
     assert f"Warning: {inbox}" in command.stderr
+
+
+# --- Advice that fits the command and the cause -----------------------------------------------------------------------
+
+
+def test_only_dlq_redrive_is_told_to_increase_the_canary_timeout(tmp_path, monkeypatch):
+    world = DlqWorld()
+    world.dead(2)
+    stopped = world.redriver().run().stopped
+    assert "not completed within 120 s" in stopped
+    assert "--" not in stopped
+    assert "increase --canary-timeout" in Command(world, tmp_path, monkeypatch).run("redrive", "--go", code=1)
+
+
+def test_a_message_without_a_group_is_not_blamed_on_its_source_queue():
+    world = DlqWorld()
+    world.dead()
+    world.described.others.append("https://sqs/0/ordered.fifo")
+    dlq = world.dlq()
+    (step,) = RedrivePlanner(dlq, to="ordered.fifo").plan(dlq.sample().messages)
+    assert step.code == "NoDestination"
+    assert "no message group" in step.text
+
+
+def test_a_rerun_does_not_suggest_a_source_queue():
+    report = Report(run="1", other_queues=Counter(former=1))
+    assert "--source-queue" in report_lines(report)[-1]
+    assert report_lines(report, "rerun")[-1].endswith("former (1).")
+
+
+def test_a_canary_that_waits_is_not_blamed_on_the_consumer():
+    def wait(_message, _tx):
+        raise RetryLater("not yet", seconds=300, waiting=True)
+
+    world = DlqWorld()
+    world.dead()
+    stopped = world.redrive_with(wait).stopped
+    assert ("what it's waiting for" in stopped, "consumer is running" in stopped) == (True, False)
+
+
+# --- Causes, and interruptions ----------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def two_dead(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    world = DlqWorld()
+    world.dead(2)
+    return Command(world, tmp_path, monkeypatch)
+
+
+def add_another_cause(world):
+    def handle(_message, _tx):
+        raise KeyError
+
+    world.die(world.send(), handler=handle)
+
+
+def test_a_listed_cause_deletes_only_its_messages(two_dead):
+    others = two_dead.world.dead_ids()
+    add_another_cause(two_dead.world)
+    preview = two_dead.run("delete", "--reason", "HandlerFailed")
+    causes = re.findall(r"--cause (\w+)  (\d) message.*\b(\w+Error)", preview)
+    assert [cause[1:] for cause in causes] == [("2", "RuntimeError"), ("1", "KeyError")]
+    two_dead.run("delete", "--reason", "HandlerFailed", "--cause", causes[1][0], "--go")
+    assert two_dead.world.dead_ids() == others
+
+
+@pytest.mark.parametrize(
+    "texts, causes",
+    [
+        (["can't find the customer, so it isn't billed", "can't parse the total, so it isn't billed"], 2),
+        (["can't find 'Ann Lee', so it isn't billed", "can't find 'Bo', so it isn't billed"], 1),
+        (["no column b'net total'", "no column b'tax'"], 1),
+        (["找不到客户'Ann'", "找不到客户'Bo'"], 1),
+    ],
+)
+def test_an_apostrophe_does_not_hide_what_tells_causes_apart(two_dead, texts, causes):
+    message = two_dead.world.dlq().sample().messages[0]
+    failed = [replace(message, dead_lettered=None, row=replace(message.row, last_message=text)) for text in texts]
+    assert ([one.error for one in failed], len({one.cause for one in failed})) == (texts, causes)
+
+
+def test_causes_are_not_listed_if_each_reason_has_one(two_dead):
+    two_dead.world.put_dead("not an envelope")
+    assert "--cause" not in two_dead.run("delete", "--since=1d")
+
+
+def test_causes_beyond_the_limit_are_counted(two_dead, monkeypatch):
+    monkeypatch.setattr("claim_check_ops.cli.dlq._MAX_CAUSES", 1)
+    add_another_cause(two_dead.world)
+    assert "and 1 more" in two_dead.run("delete", "--since=1d")
+
+
+@pytest.mark.parametrize("call, text", [("receive_batch", "Nothing was deleted"), ("delete_batch", "may remain")])
+def test_an_interrupted_deletion_says_what_is_left(two_dead, call, text):
+    two_dead.world.faults.fail(call, KeyboardInterrupt())
+    assert text in two_dead.run("delete", "--since=1d", "--go", code=130)
+
+
+def test_an_interrupted_redrive_says_so_even_if_its_report_goes_to_a_pipe(two_dead):
+    two_dead.world.faults.fail("send_batch", KeyboardInterrupt())
+    two_dead.run("redrive", "--go", *FAST, code=130)
+    assert "interrupted. To continue" in two_dead.stderr
+
+
+def test_an_interrupted_stop_says_that_redrives_may_go_on(two_dead, monkeypatch):
+    monkeypatch.setattr(two_dead.world.described, "list_queue_tags", Mock(side_effect=KeyboardInterrupt))
+    assert "may still be running" in two_dead.run("stop", code=130)
+
+
+def test_an_interrupted_replacement_is_finished_by_repeating_it(tmp_path, monkeypatch):
+    world = ReplacementWorld(tmp_path)
+    world.fail()
+    command = Command(world, tmp_path, monkeypatch)
+    words = ("replace", "file", str(world.file(CORRECTED)), "--go")
+    world.faults.fail("send_batch", KeyboardInterrupt())
+    assert "run the same command again" in command.run(*words, code=130)
+    command.run(*words)
+    world.assert_loaded()
+
+
+def test_a_deletion_that_fails_partway_names_its_backup(two_dead):
+    two_dead.world.dead(15)
+    two_dead.world.faults.fail("receive_batch", Unavailable("no response"), skip=1, times=100)
+    assert "Copies of the deleted messages are in" in two_dead.run("delete", "--since=1d", "--go", code=1)

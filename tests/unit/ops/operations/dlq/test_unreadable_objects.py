@@ -1,17 +1,23 @@
-"""A redrive holds back a message whose object is archived, or has a disabled KMS key."""
+"""A redrive holds back a message whose object is archived, has a disabled KMS key, or is denied to the consumer."""
 
 import json
 from dataclasses import replace
 from types import SimpleNamespace
 
+import boto3
 import pytest
 from botocore.exceptions import ClientError
+from botocore.stub import ANY, Stubber
 
 from claim_check.aws.s3 import S3ObjectStore
+from claim_check.aws.session import Clients
 from claim_check.errors import AccessDenied, Unavailable
+from claim_check.messages.payload_kinds import Claim
 from claim_check.settings import IngestSettings
 from claim_check_ops.operations.dlq.ingests import NoRows
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
+from claim_check_ops.operations.dlq.role import ConsumerRole
+from claim_check_ops.shell import aws
 from tests.support.dlq_world import DlqWorld
 from tests.support.fakes.ingest import FakeBucket
 from tests.support.harness import BUCKET
@@ -107,3 +113,41 @@ def test_notifications_are_redriven_without_access_to_the_bucket(error):
     ingest = Ingest()
     ingest.bucket.faults.fail("head", error)
     assert ingest.planned() == ("send", "")
+
+
+# --- The consumer's role, if service control policies (SCPs) restrict Regions -----------------------------------------
+
+ROLE = "arn:aws:iam::111122223333:role/consumer"
+CLAIM = Claim(bucket="bucket", key="payloads/key", content_type="text/plain", content_length=1, sha256="0" * 64)
+IN_REGION = {"ContextKeyName": "aws:RequestedRegion", "ContextKeyValues": ["eu-west-1"], "ContextKeyType": "string"}
+
+
+@pytest.fixture(scope="module")
+def clients():
+    return Clients(boto3.Session(region_name="eu-west-1", aws_access_key_id="x", aws_secret_access_key="x"))
+
+
+@pytest.mark.parametrize(
+    "decision, by_organization, may_read, text",
+    [
+        ("allowed", True, True, "checked with the policies of the consumer's role"),
+        ("implicitDeny", True, False, "checked with the policies of the consumer's role"),
+        ("implicitDeny", False, None, "service control policy"),
+        ("explicitDeny", False, None, "service control policy"),
+    ],
+)
+def test_the_iam_policy_simulation_includes_the_region_and_is_inconclusive_on_an_scp_denial(
+    clients, monkeypatch, *, decision, by_organization, may_read, text
+):
+    monkeypatch.setattr(aws, "shared", lambda: clients)
+    result = {
+        "EvalActionName": "s3:GetObject",
+        "EvalDecision": decision,
+        "OrganizationsDecisionDetail": {"AllowedByOrganizations": by_organization},
+    }
+    request = {"PolicySourceArn": ROLE, "ActionNames": ANY, "ResourceArns": ANY, "ContextEntries": [IN_REGION]}
+    role = ConsumerRole(ROLE)
+    with Stubber(clients.client("iam")) as iam:
+        iam.add_response("simulate_principal_policy", {"EvaluationResults": [result]}, request)
+        assert [role.may_read(CLAIM), role.may_read(CLAIM)] == [may_read] * 2
+    assert text in str(role)

@@ -6,20 +6,30 @@ import json
 import re
 import shlex
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from typer.testing import CliRunner
 
+from claim_check.inbox import InboxRow
+from claim_check.inbox.rows import REPLACING
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
 from claim_check.messages.envelope_codec import encode
 from claim_check_ops.cli import app
+from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
+from claim_check_ops.operations.events.lookup import find, find_completed
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import aws
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld
 from tests.support.harness import documents
+from tests.support.scripted_aws import scripted_aws
+from tests.support.status_world import (
+    reader,
+    row,
+)
 
 GO = ("--go", "--json", *FAST)
 
@@ -182,3 +192,85 @@ def test_an_empty_or_conflicting_selection_option_is_rejected(arguments, words, 
     monkeypatch.setattr(aws, "client", lambda _: pytest.fail("it must be refused before AWS is called"))
     result = CliRunner().invoke(app, shlex.split(arguments), env={"COLUMNS": "200"})
     assert (result.exit_code, words in result.output) == (2, True), result.output
+
+
+# --- How an ID is matched to inbox rows -------------------------------------------------------------------------------
+
+
+def found(identity: str, *rows: InboxRow, tenant: str | None = None) -> list[str | None]:
+    return [one.message_id or one.key for one in find(reader(*rows), identity, consumer="documents", tenant=tenant)]
+
+
+DEAD_LETTERED = InboxRow(key="dead-letter#sqs-9", state="DEAD_LETTERED", consumer="documents", sqs_message_id="sqs-9")
+
+
+def test_an_event_is_found_by_its_id_row_key_or_sqs_message_id() -> None:
+    rows = (row("COMPLETED", "a"), row("FAILED", "b"), DEAD_LETTERED)
+    assert found("a", *rows, tenant="t-1") == ["a"]
+    assert found("a", row("COMPLETED", "upload:a"), tenant="t-1") == ["upload:a"], "a direct upload"
+    assert found(rows[0].key, *rows) == ["a"]
+    assert found("b", *rows) == ["b"]
+    assert found("sqs-b", *rows) == ["b"]
+    assert found("sqs-9", *rows) == ["dead-letter#sqs-9"]
+    assert found("dead-letter#sqs-9", *rows) == ["dead-letter#sqs-9"]
+
+
+def test_an_event_is_found_by_its_id_or_its_custom_idempotency_key() -> None:
+    own = replace(row("FAILED", "doc:1:v2"), message_id="m-7")
+    assert found("doc:1:v2", own, tenant="t-1") == found("m-7", own) == found("m-7", own, tenant="t-1") == ["m-7"]
+
+
+def test_another_tenants_event_is_not_found() -> None:
+    assert found(row("FAILED", "a").key, row("FAILED", "a"), tenant="t-2") == []
+    assert found("a", row("FAILED", "a"), tenant="t-2") == []
+    assert found("a", row("COMPLETED", "a")) == []
+
+
+def test_an_inbox_search_omits_the_helper_row_that_maps_a_file_name_to_an_event() -> None:
+    event = row("COMPLETED", "upload")
+    link = replace(row("COMPLETED", "name"), owner=REPLACING, message_id="upload")
+    assert find_completed(reader(event, link), "upload", consumer="documents", tenant=None) == [event]
+    assert found("name", event, link, tenant="t-1") == []
+
+
+def test_find_does_not_scan_if_the_key_lookup_succeeds() -> None:
+    inbox = reader(row("COMPLETED", "a"))
+    find(inbox, "a", consumer="documents", tenant="t-1")
+    assert inbox.faults.calls == ["get_rows"]
+
+
+# --- An s3:// address in place of a key -------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def server(monkeypatch):
+    settings = SimpleNamespace(bucket="drops", ledger_table="ledger")
+    monkeypatch.setattr(Catalog, "one", lambda *_: SimpleNamespace(settings=settings))
+    with scripted_aws(monkeypatch) as scripted:
+        scripted.respond = lambda _: (200, {}, b"{}")
+        yield scripted
+
+
+def run(*words):
+    return CliRunner().invoke(app, words, env={"COLUMNS": "200"}, catch_exceptions=False)
+
+
+@pytest.mark.parametrize("address, fix", [("s3://drops/acme/", "pass --prefix acme/"), ("s3://drops", "leave it out")])
+def test_catch_up_rejects_an_address_as_its_prefix(server, address, fix):
+    done = run("catch-up", "--prefix", address)
+    assert (done.exit_code, server.requests) == (2, [])
+    assert f"Fix: {fix}" in done.stderr
+
+
+def test_ingest_show_reads_the_same_row_for_a_key_and_its_address(server):
+    run("ingest", "show", "acme/a b.csv")
+    run("ingest", "show", "s3://drops/acme/a b.csv")
+    by_key, by_address = server.requests
+    assert by_key.body == by_address.body
+
+
+@pytest.mark.usefixtures("server")
+def test_ingest_show_names_its_bucket_if_the_address_has_another():
+    done = run("ingest", "show", "s3://drops-eu/acme/a.csv")
+    assert done.exit_code == 1
+    assert "bucket, drops. Fix: " in done.stderr

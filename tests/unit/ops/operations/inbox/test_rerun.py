@@ -24,6 +24,7 @@ from claim_check.testing.clock import START
 from claim_check.testing.results import OUTBOX_TABLE
 from claim_check_ops.cli import app
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages
+from claim_check_ops.operations.inbox.restore.recovery import sameness
 from claim_check_ops.shell.text import iso
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader
@@ -501,3 +502,23 @@ def test_rerun_fails_with_conflict_if_the_handler_reuses_an_outbox_id_with_new_c
     command.complete(world.send())
     world.work_with(lambda _, tx: outbox.stage(Event.json("right", **identity), tx))
     assert "failed: Conflict" in command.run("--go", code=1)
+
+
+# --- Whether --from names the live inbox ------------------------------------------------------------------------------
+
+ARN = "arn:aws:dynamodb:us-east-1:111122223333:table/"
+DSQL = "postgresql://admin@{}.us-east-1.on.aws/postgres?auth=dsql"
+
+
+@pytest.mark.parametrize(
+    "former, live, expected",
+    [
+        (f"{ARN}inbox", "inbox", "unknown"),
+        (f"{ARN}former", "inbox", "different"),
+        ("inbox", "postgresql://host/inbox", "different"),
+        (DSQL.format("ABC.dsql-fnh4"), DSQL.format("abc.dsql"), "same"),
+        (DSQL.format("def.dsql"), DSQL.format("abc.dsql"), "different"),
+    ],
+)
+def test_inboxes_without_a_server_to_ask_are_compared_by_name(former, live, expected):
+    assert sameness(former, live) == expected

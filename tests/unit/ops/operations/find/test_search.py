@@ -1,4 +1,4 @@
-"""What ``claim-check find`` lists for an event with more than one message."""
+"""What ``claim-check find`` lists, and which gaps in its search it reports."""
 
 import copy
 from dataclasses import replace
@@ -8,16 +8,22 @@ import pytest
 
 from claim_check.errors import AccessDenied
 from claim_check.spec.object_keys import object_key
+from claim_check.spec.tables import inbox_key
 from claim_check_ops.cli.find import _summary
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.consumers import ConsumerSearch
 from claim_check_ops.operations.find.reading import Reading
-from claim_check_ops.operations.find.results import SearchResult
-from claim_check_ops.operations.find.wording import Remark
+from claim_check_ops.operations.find.results import FoundEvent, Gap, SearchResult
+from claim_check_ops.operations.find.search import caveats_among
+from claim_check_ops.operations.find.wording import Omission, Remark
+from claim_check_ops.operations.notes import Note
 from tests.support.foreign_world import FOREIGN_BUCKET
 from tests.support.harness import BUCKET
 from tests.support.replacements import CORRECTED, ReplacementWorld, csv_file
+from tests.support.status_world import VARIABLES, Command
+
+# --- An event with more than one message ------------------------------------------------------------------------------
 
 OBSOLETE = Remark.OBSOLETE_COPY
 CONFLICT = ("DEAD_LETTERED", "Conflict", Remark.OTHER_CONTENT, None)
@@ -170,3 +176,66 @@ def test_a_generated_key_in_a_former_bucket_is_not_shown_as_a_file(world):
     key = object_key(tenant_id="acme", event_type="Sent", idempotency_key="e-1", sha256="0" * 64)
     world.table.rows[row.key] = replace(row, payload_bucket="former-bucket", payload_key=key)
     assert [event.file for event in events(world, ids=[row.message_id])] == [None]
+
+
+# --- Gaps -------------------------------------------------------------------------------------------------------------
+
+GAPS = {
+    "failed": Gap("other", Note(Omission.STORE_FAILED)),
+    "cut": Gap("other", Note(Omission.ROW_LIMIT)),
+    "older": Gap("orders", Note(Omission.OLDER)),
+    "rest of the bucket": Gap("orders", Note(Omission.BUCKET_LIMIT)),
+    "waiting here": Gap("orders", Note(Omission.WAITING)),
+    "waiting there": Gap("other", Note(Omission.WAITING)),
+    "expired here": Gap("orders", Note(Omission.ROWS_EXPIRED, horizon=100)),
+    "expired there": Gap("other", Note(Omission.ROWS_EXPIRED, horizon=100)),
+    "no tenant": Gap("orders", Note(Omission.NO_TENANT)),
+    "location": Gap("orders", Note(Omission.FILE_LOCATION)),
+    "ingest": Gap("files", Note(Omission.INGEST)),
+    "default tenant": Gap("orders", Note(Omission.DEFAULT_TENANT)),
+}
+ALL = set(GAPS)
+ALWAYS = {"failed", "cut", "older", "rest of the bucket"}
+KEY = inbox_key(consumer="orders", tenant_id="acme", idempotency_key="key")
+EVENT = FoundEvent(place="orders", time=200, first_seen_at=200, state="COMPLETED", event_id="o-1", row_key=KEY)
+FILE = replace(EVENT, file="s3://drops/acme/may.csv")
+
+
+@pytest.mark.parametrize(
+    "criteria,events,expected",
+    [
+        ({"ids": ["may.csv"]}, [FILE], ALWAYS),
+        ({"ids": ["may.csv"]}, [replace(FILE, state="NOT_RECEIVED")], ALWAYS | {"waiting here"}),
+        ({"ids": ["o-1"]}, [EVENT], ALWAYS | {"waiting there"}),
+        ({"ids": ["key"]}, [EVENT], ALWAYS | {"waiting there"}),
+        ({"ids": ["o-1"]}, [EVENT, replace(EVENT, place="other")], ALWAYS),
+        ({"ids": ["o-1"]}, [replace(EVENT, first_seen_at=99)], ALWAYS | {"waiting there", "expired there"}),
+        ({"ids": ["o-1", "o-2"]}, [EVENT], ALL),
+        ({"tenants": ["acme"]}, [], ALL),
+        ({"tenants": ["acme"]}, [EVENT], ALL - {"ingest"}),
+        ({}, [EVENT], ALL - {"ingest", "location"}),
+    ],
+    ids=[
+        "file",
+        "file not received",
+        "event",
+        "idempotency key",
+        "event in both consumers",
+        "old event",
+        "one of two IDs",
+        "nothing",
+        "a tenant's events",
+        "all events",
+    ],
+)
+def test_only_search_gaps_that_could_change_the_result_are_shown(criteria, events, expected):
+    shown = caveats_among(list(GAPS.values()), events, Selection(**criteria))
+    assert {name for name, gap in GAPS.items() if gap in shown} == expected
+
+
+def test_a_function_with_invalid_settings_is_named(monkeypatch):
+    command = Command(monkeypatch)
+    monkeypatch.delenv("CLAIM_CHECK_CONSUMER")
+    command.services.functions.functions = {"edited": VARIABLES | {"CLAIM_CHECK_MAX_ATTEMPTS": "0"}}
+    code, _, error = command.run("find")
+    assert (code, "edited has invalid settings" in error) == (2, True)
