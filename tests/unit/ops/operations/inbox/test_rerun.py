@@ -356,19 +356,14 @@ def test_a_skipped_event_is_rerun_only_if_it_is_named_by_id(command: Command) ->
     assert world.effects(sent) == 1
 
 
-def test_a_direct_upload_is_rerun_by_its_id_and_tenant(command: Command) -> None:
+@pytest.mark.parametrize("key, event_id", [("upload:u-1", "u-1"), ("doc:1:v2", "m-7")], ids=["upload", "custom key"])
+def test_an_event_whose_key_is_not_its_id_is_rerun_by_its_id_and_tenant(command, key, event_id) -> None:
     world = command.world
-    sent = world.send(replace(world.envelope(identity="upload:u-1"), message_id="u-1"))
+    sent = world.send(replace(world.envelope(identity=key), message_id=event_id))
     command.complete(sent)
-    command.run("--id", "u-1", "--tenant", TENANT, "--go")
+    assert command.run("--id", event_id, "--tenant", TENANT, "--json")["messages"] == 1
+    command.run("--id", event_id, "--tenant", TENANT, "--go")
     assert world.effects(sent) == 1
-
-
-def test_an_event_with_a_custom_idempotency_key_is_rerun_by_its_id_and_tenant(command: Command) -> None:
-    world = command.world
-    sent = world.send(replace(world.envelope(identity="doc:1:v2"), message_id="m-7"))
-    command.complete(sent)
-    assert command.run("--id", "m-7", "--tenant", TENANT, "--json")["messages"] == 1
 
 
 def test_an_id_that_selects_nothing_is_reported(command: Command) -> None:

@@ -186,30 +186,31 @@ def test_invalid_settings_of_one_function_do_not_hide_the_others(command: Comman
     assert (code, "consumer   documents" in out, "of edited unknown" in out) == (2, True, True)
 
 
-@pytest.mark.parametrize("database, is_left_over", [("shop", False), ("other", True)])
-def test_consumers_can_share_a_database_under_different_logins(command, monkeypatch, database, is_left_over) -> None:
+BY_SECRET = "postgresql:///?sslmode=require&auth=arn:aws:secretsmanager:us-east-1:0:secret:"
+
+
+@pytest.mark.parametrize(
+    "own, other, is_shared",
+    [
+        pytest.param("postgresql://a@localhost/shop", "postgresql://b@localhost/shop?auth=iam", True, id="other login"),
+        pytest.param(
+            "postgresql://a@localhost/shop", "postgresql://b@localhost/other?auth=iam", False, id="other name"
+        ),
+        pytest.param(f"{BY_SECRET}production", f"{BY_SECRET}production", True, id="same secret"),
+        pytest.param(f"{BY_SECRET}production", f"{BY_SECRET}staging", False, id="other secret"),
+    ],
+)
+def test_consumers_share_a_database_if_its_host_and_name_or_its_secret_match(
+    command, monkeypatch, own, other, is_shared
+):
     monkeypatch.delenv("CLAIM_CHECK_CONSUMER")
     monkeypatch.setattr("claim_check.sql.connecting.database", Mock(side_effect=Unavailable("no server")))
-    urls = {"documents": "postgresql://a@localhost/shop", "audit": f"postgresql://b@localhost/{database}?auth=iam"}
+    urls = {"documents": own, "audit": other}
     command.services.functions.functions = {
         name: VARIABLES | {"CLAIM_CHECK_CONSUMER": name, "CLAIM_CHECK_INBOX_TABLE": url} for name, url in urls.items()
     }
     command.inbox.consumers = lambda **_: set(urls)
-    assert ("but no function" in command.run("status")[1]) == is_left_over
-
-
-@pytest.mark.parametrize("secret, is_left_over", [("production", False), ("staging", True)])
-def test_databases_without_a_host_are_told_apart_by_their_secrets(command, monkeypatch, secret, is_left_over) -> None:
-    monkeypatch.delenv("CLAIM_CHECK_CONSUMER")
-    monkeypatch.setattr("claim_check.sql.connecting.database", Mock(side_effect=Unavailable("no server")))
-    url = "postgresql:///?sslmode=require&auth=arn:aws:secretsmanager:us-east-1:0:secret:"
-    secrets = {"documents": "production", "audit": secret}
-    command.services.functions.functions = {
-        name: VARIABLES | {"CLAIM_CHECK_CONSUMER": name, "CLAIM_CHECK_INBOX_TABLE": url + secrets[name]}
-        for name in secrets
-    }
-    command.inbox.consumers = lambda **_: set(secrets)
-    assert ("but no function" in command.run("status")[1]) == is_left_over
+    assert ("but no function" not in command.run("status")[1]) == is_shared
 
 
 @pytest.mark.parametrize("window, minutes, exit_code", [(300, 4, 0), (300, 8, 1), (0, 4, 1)])
