@@ -237,6 +237,9 @@ def outbox_rows(cli):
     failed = FailedRows(world.table, world.objects, relay_settings({}), runtime=world.runtime())
     cli.patch.setattr(outbox, "_failed_rows", lambda *_: failed)
     cli.run("outbox list")
+    world.stage("delayed")
+    world.table.items[world.key("delayed")] = replace(world.row("delayed"), state="SCHEDULED", due_at=2e9)
+    cli.run("outbox list --state SCHEDULED")
     cli.run("outbox retry", world.key("retried"))
     cli.run("outbox discard", world.key("discarded"), code=1)
     cli.run("outbox discard --go", world.key("discarded"))
@@ -316,6 +319,7 @@ def verification(cli):
 
 def estimate(cli):
     cli.run("plan", "--rate 10 --payload 1MB")
+    cli.run("plan", "--rate 10 --payload 1MB --delay 24h")
 
 
 SCENARIOS = (

@@ -67,6 +67,8 @@ def find(
     type, size, state, and domainRef. The totals count every match, even beyond --limit. After the list, it suggests
     commands for unfinished events, and names anything that wasn't searched but could change the result.
 
+    A delayed event is SCHEDULED until it's due, and its line has that time.
+
     Files in a load_from location that the consumer never received are listed too. To look up a file, pass its name, its
     full key, or `s3://BUCKET/KEY` as --id. Case matters. Such a lookup searches the whole bucket, and is the only way
     to list a file that is OVERWRITTEN, TOO_OLD, or outside every load_from prefix. With --consumer, a file in another
@@ -106,7 +108,7 @@ def find(
             max_rows=max_rows,
             on_progress=progress,
         )
-    most_urgent = sorted(result.events, key=lambda event: event.finished)[:limit]
+    most_urgent = sorted(result.events, key=lambda event: (event.finished, event.due_at is not None))[:limit]
     shown = sorted(most_urgent, key=lambda event: event.time)
     document = {
         "matching": len(result.events),
@@ -128,6 +130,7 @@ def _document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
     return camel_case(values) | {
         "time": iso(event.time),
         "firstSeenAt": iso(event.first_seen_at),
+        "dueAt": None if event.due_at is None else iso(event.due_at),
         "note": str(event.note) if event.note else None,
         "file": event.file if reveal else None,
     }

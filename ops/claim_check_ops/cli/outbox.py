@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Mapping, Sequence
-from itertools import islice
+from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
@@ -31,9 +32,9 @@ from claim_check_ops.shell.text import counted, format_duration
 _PENDING_ROWS: Final = 1000
 """The maximum number of pending rows that ``outbox list`` reads to count the messages that are being retried."""
 
-_HEADINGS: Final = ("key", "state", "reason", ">attempts", ">age", "next attempt", "event", "type", "group")
+_HEADINGS: Final = ("key", "state", "reason", ">attempts", ">age", "due", "event", "type", "group")
 
-OpenState = Literal["FAILED", "PENDING"]
+OpenState = Literal["FAILED", "PENDING", "SCHEDULED"]
 
 Keys = Annotated[list[str] | None, typer.Argument(help="Keys of rows, as printed by `list`.", metavar="KEY")]
 
@@ -44,12 +45,16 @@ app = typer.Typer(no_args_is_help=True, help="List committed messages that were 
 @with_option_groups
 def list_rows(
     *,
-    state: Annotated[OpenState, typer.Option(help="FAILED: needs your decision. PENDING: will be sent.")] = "FAILED",
+    state: Annotated[
+        OpenState, typer.Option(help="FAILED: needs your decision. PENDING: will be sent now. SCHEDULED: is delayed.")
+    ] = "FAILED",
     limit: Annotated[int, typer.Option(help="Maximum number of rows to print.", min=1)] = 100,
     target: OutboxTarget,
     as_json: AsJson = False,
 ) -> None:
     """List messages that were not sent. When listing failed messages, also print how many are still being retried.
+
+    Scheduled messages are listed in the order in which they are due. Those that are overdue also count as pending.
 
     In the JSON, `complete` is false if --limit left messages out.
 
@@ -57,7 +62,10 @@ def list_rows(
     """
     with exit_codes(failed=WRONG_USE):
         failed = _failed_rows(target)
-        found = list(islice(failed.rows(state), limit + 1))
+        overdue = (
+            takewhile(lambda row: row.due_at <= time.time(), failed.rows("SCHEDULED")) if state == "PENDING" else ()
+        )
+        found = list(islice(chain(failed.rows(state), overdue), limit + 1))
         pending = list(islice(failed.rows("PENDING"), _PENDING_ROWS)) if state == "FAILED" else []
     retried = [row for row in pending if row.last_code]
     rows = [outbox.row_document(row) for row in found[:limit]]
@@ -111,12 +119,12 @@ def retry(
 def discard(
     *,
     keys: Keys = None,
-    every: Annotated[bool, typer.Option("--all", help="All failed rows.")] = False,
+    every: Annotated[bool, typer.Option("--all", help="All failed rows, but no scheduled ones.")] = False,
     dry_run: DryRun = True,
     target: OutboxTarget,
     as_json: AsJson = False,
 ) -> None:
-    """Discard failed messages, so that they are never sent. Without --go, list them.
+    """Discard failed or scheduled messages, so that they are never sent. Without --go, list them.
 
     Their message groups continue without them, and any inline payloads are deleted.
 
@@ -195,5 +203,7 @@ def _preview_discarding(found: Mapping[str, OutboxRow | Decided], *, as_json: bo
 def _cells(row: dict[str, Any]) -> tuple[object, ...]:
     reason = f"{row['code']}: {row['reason']}" if row["code"] else None
     due = f"in {format_duration(row['dueInSeconds'])}" if row["dueInSeconds"] else None
+    if row["dueAt"]:
+        due = f"{row['dueAt']} ({due or 'overdue'})"
     event = row["messageId"], row["eventType"], row["groupId"]
     return row["key"], row["state"], reason, row["attempts"], format_duration(row["ageSeconds"]), due, *event

@@ -12,12 +12,13 @@ from claim_check.aws.session import shared
 from claim_check.outbox.failed import Decided, FailedRows
 from claim_check.outbox.rows import OutboxRow, unknown_state_of
 from claim_check.settings import RelaySettings
+from claim_check_ops.shell.text import iso
 
 DONE: Final[frozenset[Decided]] = frozenset({"retried", "hurried", "discarded"})
 MEANINGS: Final[Mapping[Decided, str]] = {
     "retried": "The next sweep sends retried messages.",
     "hurried": "A hurried message's backoff has ended. The next sweep sends it, after any earlier ones of its group.",
-    "not failed": "A message that has not failed is pending, was sent or discarded, or does not exist.",
+    "not failed": "A message that has not failed is pending or scheduled, was sent or discarded, or does not exist.",
     "unknown state": "A row in an unknown state was written by a newer version, or is damaged.",
     "of another outbox": "To change a message in another outbox, select that outbox with --outbox.",
     "too old": (
@@ -62,6 +63,7 @@ def row_document(row: OutboxRow) -> dict[str, Any]:
     """Describe a row, without its payload."""
     if error := unknown_state_of(row):
         row = replace(row, last_code=error.code, last_message=str(error))
+    is_timed = row.state in {"PENDING", "SCHEDULED"}
     return {
         "key": row.key,
         "state": row.state,
@@ -69,7 +71,8 @@ def row_document(row: OutboxRow) -> dict[str, Any]:
         "reason": row.last_message,
         "attempts": row.attempts,
         "ageSeconds": round(time.time() - row.staged_at),
-        "dueInSeconds": max(0, math.ceil(row.due_at - time.time())) if row.state == "PENDING" else None,
+        "dueInSeconds": max(0, math.ceil(row.due_at - time.time())) if is_timed else None,
+        "dueAt": iso(row.due_at) if row.state == "SCHEDULED" else None,
         "tenantId": row.tenant_id,
         "eventType": row.event_type,
         "messageId": row.message_id,

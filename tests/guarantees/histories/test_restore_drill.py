@@ -201,6 +201,44 @@ def test_groups_keep_their_order_if_only_some_of_their_events_get_new_ids(wareho
     assert {group: warehouse.tables()[f"shipped {group}"] for group in orders} == orders
 
 
+def test_a_waiting_event_holds_up_nothing_and_a_sent_one_is_applied_once(account, warehouse):
+    warehouse.ship_later("a", "waiting", minutes=60)
+    warehouse.ship_later("a", "sent", minutes=2)
+    operator = Operator(warehouse)
+    warehouse.publish("a", "1")
+    account.wait(minutes=3)
+    warehouse.publish("a", "2")
+    operator.take_steps(1, 7)
+    assert warehouse.tables()["shipped a"] == ["1", "sent", "2"]
+
+    operator.take_steps(8, len(STEPS))
+    account.wait(minutes=40)
+    assert warehouse.tables()["shipped a"] == ["1", "sent", "2", "waiting"]
+
+
+@pytest.mark.parametrize("store_url", ["dynamodb"], indirect=True)
+@pytest.mark.parametrize("has_undone_events", [False, True])
+def test_the_preview_says_that_a_discarded_delayed_event_is_back(account, warehouse, has_undone_events):
+    def discard():
+        (row,) = json.loads(account.cli("outbox list --state SCHEDULED --json").stdout)["rows"]
+        assert account.cli("outbox discard --go", row["key"]).exit_code == 0
+
+    warehouse.publish("a", "0")
+    warehouse.ship_later("a", "canceled", minutes=20)
+    operator = Operator(warehouse)
+    discard()
+    if has_undone_events:
+        warehouse.publish("a", "1")
+    operator.take_steps(1, 7)
+    assert "are back, and will be sent" in operator.rerun("shipping").stderr
+
+    discard()
+    assert "are back" not in operator.rerun("shipping").stderr
+    operator.take_steps(8, len(STEPS))
+    account.wait(minutes=10)
+    assert "canceled" not in warehouse.tables()["shipped a"]
+
+
 class NumberedWarehouse(Warehouse):
     """Takes the IDs of shipments from a sequence, and ships them in another database."""
 

@@ -2,8 +2,10 @@
 
 from collections import defaultdict
 from contextlib import closing, suppress
+from datetime import UTC, datetime
 from itertools import count
 
+from aws_cdk import Duration
 from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_secretsmanager as secretsmanager
 
@@ -56,6 +58,7 @@ def build(stack, *, in_postgres, stream_arn, elsewhere=()):
         destinations={"shipping": pipeline("shipping")},
         store=store,
         table=imported("outbox", table_stream_arn=stream_arn),
+        max_delay=Duration.days(1),
         handler_package=HANDLER_PACKAGE,
     )
     outbox.grant_stage(pipeline("bookings", **outbox.stage_environment()).function)
@@ -121,6 +124,17 @@ class Warehouse:
         with self.account.process(variables), StagingOutbox.from_environment().transaction() as tx:
             self._book(tx, group, name, event_type="ShippedByHand")
         self.account.wait(minutes=1)
+
+    def ship_later(self, group, name, *, minutes, **options):
+        """Stage a delayed shipment in the application, and return when it's due."""
+        due = self.account.clock.now() + 60 * minutes
+        fields = {"event_type": "Shipped", "tenant_id": TENANT, "group_id": group, "message_id": name}
+        with self.account.process(self.consumer("bookings").variables):
+            outbox = StagingOutbox.from_environment()
+            with outbox.transaction() as tx:
+                shipment = Event.json([group, name, None], **fields, **options)
+                outbox.stage(shipment, tx, deliver_at=datetime.fromtimestamp(due, UTC))
+        return due
 
     def tables(self):
         """The business data: lists such as ``booked GROUP``, in the order in which they were written."""

@@ -230,7 +230,8 @@ class Erasure:
 
     def _unsent_rows(self, store: OutboxStore) -> Iterator[OutboxRow]:
         """Yield the selected events' unsent rows, whose keys may not begin with a current destination's name."""
-        for row in chain(store.open_rows("PENDING"), store.open_rows("FAILED")):
+        # A row moves through the states in this order, so it can't slip between two reads.
+        for row in chain(store.open_rows("SCHEDULED"), store.open_rows("PENDING"), store.open_rows("FAILED")):
             if self._selection.has_key(row.key):
                 self._note_row_key(row.key)
                 yield row

@@ -36,6 +36,7 @@ class FoundEvent:
         place: The consumer's or outbox's name, as `claim-check status` prints it.
         time: When the event last changed.
         first_seen_at: When the event was first received, staged in an outbox, or uploaded to S3 as a file.
+        due_at: When a delayed event that is still waiting in an outbox is due.
         size: The payload's size in bytes.
         reason: The code of the last error.
         note: A remark about the state, for example that an obsolete copy is in the dead-letter queue.
@@ -52,6 +53,7 @@ class FoundEvent:
     kind: Literal["consumer", "outbox"] = "consumer"
     time: float
     first_seen_at: float
+    due_at: float | None = None
     state: str
     tenant_id: str | None = None
     event_type: str | None = None

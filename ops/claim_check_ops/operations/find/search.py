@@ -28,7 +28,7 @@ from claim_check_ops.operations.find.consumers import ConsumerSearch, domain_ref
 from claim_check_ops.operations.find.files import read_files, stray_files
 from claim_check_ops.operations.find.reading import Reading
 from claim_check_ops.operations.find.results import NOT_RECEIVED, FoundEvent, Gap, SearchResult, is_named
-from claim_check_ops.operations.find.wording import Omission
+from claim_check_ops.operations.find.wording import Omission, Remark
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 
@@ -37,6 +37,9 @@ MAX_ROWS: Final = 200_000
 
 _SAMPLE_ROWS: Final = 1000
 """The number of rows to sample from each inbox when suggesting other tenants."""
+
+_DELAYED_ROWS: Final = 10_000
+"""The number of scheduled rows to read before the scan. There can be too many to count them toward the row limit."""
 
 _OTHER_TENANTS: Final = 5
 
@@ -250,15 +253,20 @@ def search_outbox(reading: Reading, outbox: Outbox) -> list[FoundEvent]:
         for state in ("FAILED", "PENDING"):  # read first, so that the row limit only cuts off finished rows
             for row in meter.each(store.open_rows(state, destinations)):
                 add(row)
+        scheduled = store.open_rows("SCHEDULED", destinations)
+        for row in islice(scheduled, min(_DELAYED_ROWS, reading.max_rows)):
+            add(row)
+        if reading.since and any(scheduled):  # the scan finds only those of the rest that are in the time range
+            reading.gaps.append(Gap(name, Note(Omission.OLDER_DELAYED), suggest(*reading.any_time)))
         changed = store.changed_rows(after=reading.since or 0.0, tenants=selection.tenants, on_skipped=meter.add)
         for row in meter.each(changed):
             add(row)
     reading.note_expiry(name, settings.ttl_seconds)
-    events = [_event(row, name, outbox.selector) for row in rows.values()]
+    events = [_event(row, name, outbox.selector, now=reading.now) for row in rows.values()]
     return reading.in_range(name, events, command=suggest(*reading.any_time))
 
 
-def _event(row: OutboxRow, name: str, option: str) -> FoundEvent:
+def _event(row: OutboxRow, name: str, option: str, *, now: float) -> FoundEvent:
     event = FoundEvent(
         place=name,
         kind="outbox",
@@ -275,5 +283,8 @@ def _event(row: OutboxRow, name: str, option: str) -> FoundEvent:
     )
     if event.finished:
         return event
-    state = "PENDING" if row.state == "PENDING" else "FAILED"
+    if row.state == "SCHEDULED":
+        note = Note(Remark.DUE if row.due_at > now else Remark.OVERDUE, due=row.due_at)
+        event = replace(event, due_at=row.due_at, note=note)
+    state = row.state if row.state in {"PENDING", "SCHEDULED"} else "FAILED"
     return replace(event, reason=row.last_code, command=suggest("outbox list", state=state, selector=option))

@@ -26,6 +26,8 @@ class Remark(Code):
     REPLACED_IN_DLQ = "the new file has not been received yet; the old message is in the DLQ"
     LEFT_DLQ = "no longer in the DLQ"
     LEFT_DLQ_WITHOUT_COPY = "no longer in the DLQ, and the inbox has no copy because {why}; {remedy}"
+    DUE = "due at {due:time}"
+    OVERDUE = "due since {due:time}"
 
     # Files whose content has no inbox row
     NEWER_UPLOAD = "a newer upload of this name"
@@ -74,6 +76,7 @@ class Omission(Code):
     ROWS_EXPIRED = "expired", _EXPIRED
     SOME_ROWS_EXPIRED = "expired", f"{_EXPIRED} Files that are loaded once per name or content keep their rows."
     OLDER = "older", "{count:unfinished event is|unfinished events are} older than the time range."
+    OLDER_DELAYED = "older", "Delayed events may be waiting that were staged before the time range."
     NO_TENANT = "no tenant", "{count:dead-lettered message names|dead-lettered messages name} no tenant."
     NO_ID = "no id", "{count:dead-lettered message has|dead-lettered messages have} no readable ID."
     LIMITED_BY_SHELL = "elsewhere", "{why}"

@@ -47,6 +47,9 @@ if TYPE_CHECKING:
 MAX_LAG_SECONDS: Final = 60
 """The age at which a pending outbox row counts as late. Sending normally takes a second, and a sweep retries misses."""
 
+SWEEP_SECONDS: Final = 60
+"""How much longer a delayed event can take, because it waits for the next sweep."""
+
 _POLLING: Final = frozenset({"Creating", "Enabled", "Enabling", "Updating"})
 """The event source mapping states in which Lambda is polling the queue, or soon will be."""
 
@@ -544,11 +547,13 @@ def unread_queue(queue: Queue, metrics: Metrics) -> Iterator[Finding]:
 
 
 def is_left_unsent(row: OutboxRow, now: float) -> bool:
+    if row.state == "SCHEDULED":
+        return now - row.due_at > SWEEP_SECONDS + MAX_LAG_SECONDS
     return row.state != "PENDING" or now - row.staged_at > MAX_LAG_SECONDS
 
 
 def removed_destination(unsent: int) -> Iterator[Finding]:
-    """Report unsent rows in a shared outbox table, when no deployed outbox has their destination."""
+    """Report unsent rows when no deployed outbox has their destination."""
     yield Finding(f"{_not_sent(unsent)}, because no deployed outbox has this destination. Fix: add it again")
 
 

@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, Self, TypeAlias, TypeVar, cast
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -59,6 +59,7 @@ from claim_check_ops.operations.status.facts import (
     Metrics,
     OutboxFacts,
     QueueFacts,
+    unsent_since,
 )
 from claim_check_ops.operations.status.minute_cache import once_a_minute
 from claim_check_ops.operations.status.model import Component, Finding, Status
@@ -72,7 +73,9 @@ if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
 
     from claim_check.inbox import InboxRow
+    from claim_check.outbox.rows import OutboxRow
     from claim_check.spec.tables import InboxState, OutboxState
+    from claim_check.sql.outbox import PostgresOutbox
 
 _State = TypeVar("_State")
 _Row = TypeVar("_Row")
@@ -287,7 +290,7 @@ def read_component(deployment: deployed.Component[Any], region: Region) -> list[
         if outbox_facts.rows is not None:
             component.waiting = len(outbox_facts.pending_rows)
             component.dead = len(outbox_facts.failed_rows)
-            ages = (outbox_facts.now - row.staged_at for row in outbox_facts.pending_rows)
+            ages = (outbox_facts.now - unsent_since(row) for row in outbox_facts.pending_rows)
             component.oldest_seconds = max(ages, default=None)
         findings = checks.check_outbox(outbox_facts)
     else:
@@ -408,9 +411,14 @@ def _set_queue_numbers(component: Component, facts: QueueFacts) -> None:
 def _read_outbox(settings: RelaySettings, functions: Sequence[str], region: Region, option: str) -> OutboxFacts:
     store = wiring.outbox_table(settings.table)
     destinations = own_destinations(store, settings)
+
+    def read(state: OutboxState) -> Iterable[OutboxRow]:
+        is_delayed = state == "SCHEDULED"
+        return store.due_rows(time.time(), destinations) if is_delayed else store.open_rows(state, destinations)
+
     with ParallelReads() as reads:
         metrics = reads.start("metrics", read_metrics, region.cloudwatch, functions)
-        rows = reads.start("rows", lambda: _rows_in(_UNSENT, lambda state: store.open_rows(state, destinations)))
+        rows = reads.start("rows", _rows_in, (*_UNSENT, "SCHEDULED"), read)
     mappings = None
     if "://" not in settings.table:  # only DynamoDB has a stream
         mappings = _mappings_between(settings.table, functions, region)
@@ -535,17 +543,18 @@ def _former_consumers(table: str, consumers: Iterable[ConsumerSettings]) -> list
 
 
 def _former_destinations(table: str, relays: Iterable[RelaySettings]) -> list[Component]:
-    """Report each destination of a shared outbox table that has overdue messages, but no deployed relay."""
+    """Report each destination that has overdue or delayed messages in an outbox table, but no deployed relay."""
     store = wiring.outbox_table(table)
-    if not store.shared:
-        return []
     present = {name for relay in relays if _address(relay.table) == _address(table) for name in relay.destinations}
-    now = time.time()
-    unsent = Counter(
-        row.destination
-        for row in _rows_in(_UNSENT, store.open_rows)
-        if row.destination not in present and checks.is_left_unsent(row, now)
-    )
+    if store.shared:
+        now = time.time()
+        rows = [row for row in _rows_in(_UNSENT, store.open_rows) if checks.is_left_unsent(row, now)]
+        for name in cast("PostgresOutbox", store).scheduled_destinations() - present:
+            rows += islice(store.open_rows("SCHEDULED", [name]), MAX_ROWS)
+    else:
+        # The relay fails such a row once it's due. The index can't select by destination, so check the next ones.
+        rows = once_a_minute(("scheduled", table), lambda: list(islice(store.open_rows("SCHEDULED"), MAX_ROWS)))
+    unsent = Counter(row.destination for row in rows if row.destination not in present)
     return [
         Component(
             kind="outbox", name=f"destination {name}", dead=count, findings=list(checks.removed_destination(count))

@@ -27,6 +27,8 @@ WINDOW: Final = timedelta(minutes=10)
 
 WINDOW_MINUTES: Final = WINDOW // timedelta(minutes=1)
 
+_TO_BE_SENT: Final = frozenset({"PENDING", "SCHEDULED"})
+
 
 @dataclass(frozen=True, slots=True)
 class FailedRead:
@@ -217,17 +219,24 @@ def _queued_since(row: InboxRow) -> float:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutboxFacts:
+    """An outbox's state. ``rows`` has a scheduled row only once it's due, and it then counts as pending."""
+
     functions: FunctionFacts
     rows: Sequence[OutboxRow] | None
     now: float
 
     @property
     def pending_rows(self) -> list[OutboxRow]:
-        return [row for row in self.rows or () if row.state == "PENDING"]
+        return [row for row in self.rows or () if row.state in _TO_BE_SENT]
 
     @property
     def failed_rows(self) -> list[OutboxRow]:
-        return [row for row in self.rows or () if row.state != "PENDING"]
+        return [row for row in self.rows or () if row.state not in _TO_BE_SENT]
+
+
+def unsent_since(row: OutboxRow) -> float:
+    """Return the time from which an outbox row could have been sent."""
+    return row.due_at if row.state == "SCHEDULED" else row.staged_at
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,7 +2,7 @@
 
 Repairing the upstream consumer stages its events again. Those with the same ID and content can be sent by either
 ``inbox rerun --from`` or the relay, because the inbox drops the second copy. Only the relay can send the others, so on
-a FIFO queue, the rest of their groups must wait for it.
+a FIFO queue, the rest of their groups must wait for it. Nothing waits for a delayed event that isn't due yet.
 """
 
 from __future__ import annotations
@@ -67,11 +67,16 @@ class Route(NamedTuple):
             if is_new and row.destination == self.destination and row.state != "DISCARDED":
                 yield row
 
-    def unsent_rows(self, consumer: str) -> Iterator[tuple[str, OutboxRow]]:
-        for state in ("PENDING", "FAILED"):
+    def unsent_rows(self, consumer: str, now: float) -> Iterator[tuple[str, OutboxRow]]:
+        """Yield the unsent rows with their inbox keys. A scheduled row that is due appears as pending."""
+        for state in ("SCHEDULED", "PENDING", "FAILED"):
             for row in wiring.outbox_table(self.table).open_rows(state, [self.destination]):
                 _, tenant_id, id_hash = row.key.rsplit("#", 2)
-                yield tables.inbox_key_of_hash(consumer=consumer, tenant_id=tenant_id, id_hash=id_hash), row
+                key = tables.inbox_key_of_hash(consumer=consumer, tenant_id=tenant_id, id_hash=id_hash)
+                yield key, row.released(now) if row.state == "SCHEDULED" and row.due_at <= now else row
+
+    def has_delayed_rows(self) -> bool:
+        return any(wiring.outbox_table(self.table).open_rows("SCHEDULED", [self.destination]))
 
     def _key_of(self, row: InboxRow) -> str:
         _, tenant_id, id_hash = row.key.split("#")
@@ -87,6 +92,14 @@ def routes_to(consumer: ConsumerSettings) -> set[Route]:
         for name, destination in relay.destinations.items()
         if _reaches(destination.producer, consumer)
     }
+
+
+def has_delayed_events(consumer: ConsumerSettings) -> bool:
+    """Return whether an outbox holds delayed events for a consumer, as far as the outboxes can be read."""
+    try:
+        return any(route.has_delayed_rows() for route in routes_to(consumer))
+    except (DeploymentNotFound, ReadRefused, Unavailable):  # `compare_with_outboxes` reports these where they matter
+        return False
 
 
 def _reject_unreadable_relays() -> None:
@@ -143,7 +156,7 @@ def compare_with_outboxes(
     try:
         routes = routes_to(events.settings)
         unstaged = _find_unstaged(sought, missing.undone, routes, fifo=fifo, is_named=is_named, on_progress=on_progress)
-        unsent = _still_to_send(routes, events)
+        unsent = _still_to_send(routes, events, missing, set(unstaged.renamed.values()))
         _reject_unreadable_relays()  # last, so that named events are still compared with the other outboxes
     except (DeploymentNotFound, ReadRefused, Unavailable) as error:
         if not is_named:  # A named event is sent even if an outbox has staged its content again.
@@ -156,8 +169,9 @@ def _decide(
     missing: MissingEvents, unstaged: UnstagedEvents, unsent: Mapping[str, OutboxRow], *, fifo: bool
 ) -> OutboxComparison:
     reasons = _restaged_differently(unstaged)
-    held_back = _waiting_for_relay(missing, set(reasons), unsent) if fifo else set()
-    to_send_later = held_back - unsent.keys()
+    due = {key: row for key, row in unsent.items() if row.state != "SCHEDULED"}
+    held_back = _waiting_for_relay(missing, set(reasons), due) if fifo else set()
+    to_send_later = held_back - due.keys()
     reasons |= {key: _SEND_LATER if key in to_send_later else _SENT_BY_RELAY for key in held_back}
     to_send = [row for row in missing.rows if row.key not in reasons]
     left_to_relay = [row for row in missing.rows if row.key in reasons]
@@ -192,8 +206,17 @@ def _restaged_differently(unstaged: UnstagedEvents) -> dict[str, str]:
     return renamed | dict.fromkeys(unstaged.changed, ID_REUSED)
 
 
-def _still_to_send(routes: Collection[Route], events: KeptMessages) -> dict[str, OutboxRow]:
-    unsent = {key: row for route in routes for key, row in route.unsent_rows(events.settings.consumer)}
+def _still_to_send(
+    routes: Collection[Route], events: KeptMessages, missing: MissingEvents, new_ids: Collection[str]
+) -> dict[str, OutboxRow]:
+    """Return the unsent rows by inbox key. Of the many that may not be due yet, keep only the missing events' rows."""
+    keys = {row.key for row in (*missing.rows, *missing.other_records)}
+    unsent = {
+        key: row
+        for route in routes
+        for key, row in route.unsent_rows(events.settings.consumer, events.runtime.now())
+        if row.state != "SCHEDULED" or key in keys or row.message_id in new_ids
+    }
     received = events.inbox.rows([*unsent]) if unsent else {}
     return {key: row for key, row in unsent.items() if key not in received or not received[key].is_completed}
 

@@ -24,7 +24,11 @@ from claim_check_ops.operations.events.advice import how_to_finish
 from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, PayloadCheck
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.operations.inbox.restore.former import InboxComparison, MissingEvents
-from claim_check_ops.operations.inbox.restore.outboxes import OutboxComparison, compare_with_outboxes
+from claim_check_ops.operations.inbox.restore.outboxes import (
+    OutboxComparison,
+    compare_with_outboxes,
+    has_delayed_events,
+)
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
@@ -53,6 +57,11 @@ _STAGES_EVENTS: Final = (
     "Warning: This consumer stages events, so its outbox must be restored too, or its handler gets AlreadyStaged. Keep "
     "the relay stopped, and repair this consumer before those that it sends to. An event that's staged without an ID "
     "gets a new one, so a consumer that wasn't restored applies it twice."
+)
+_DELAYED_EVENTS: Final = (
+    "Warning: An outbox holds delayed events for this consumer. If you restored it, any that you discarded or erased "
+    "since the restore point are back, and will be sent. Fix: before you start the relay, find them with `{}`, and "
+    "discard them."
 )
 _NOT_IN_OUTBOX: Final = (
     "not in the live outbox. If a handler staged them, repair that consumer first, and leave out any that are still "
@@ -89,6 +98,8 @@ def _warn_of_outboxes(outboxes: OutboxComparison, events: KeptMessages) -> None:
         failed = counted(outboxes.failed_count, "message")
         retry = suggest("outbox retry --all", selector="")
         events.observer.warn(f"Warning: The outbox has given up on {failed} for this consumer. Fix: run `{retry}`")
+    if has_delayed_events(events.settings):
+        events.observer.warn(_DELAYED_EVENTS.format(suggest("outbox list", state="SCHEDULED", selector="")))
 
 
 def warn_of_risks(missing: MissingEvents, events: KeptMessages, *, stages_events: bool) -> bool:

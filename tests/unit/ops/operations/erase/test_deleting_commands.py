@@ -6,6 +6,7 @@ import threading
 import uuid
 import zipfile
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 from botocore.client import BaseClient
@@ -223,6 +224,16 @@ def test_erase_finds_an_inbox_row_that_has_an_enums_name_for_its_tenant(account)
 def test_erase_finds_the_unsent_row_of_a_removed_destination(account, ids):
     read = copy_row(account, account.outboxes["orders"], row_key("old", account.tenant, "1"), destination="old")
     assert (account.run(f"erase --tenant {{tenant}} {ids} --go").returncode, read()) == (0, None)
+
+
+@pytest.mark.parametrize("ids", ["", "--id 1"])
+def test_erase_finds_the_delayed_event_of_a_removed_destination(account, ids):
+    store = wiring.outbox_table(account.outboxes["orders"], account.clients)
+    (row,) = store.rows([row_key("orders", account.tenant, "1")]).values()
+    key = row_key("old", account.tenant, "1")
+    with store.transaction(Runtime()) as tx:
+        store.stage(replace(row, key=key, destination="old", state="SCHEDULED", due_at=row.staged_at + 86_400), tx)
+    assert (account.run(f"erase --tenant {{tenant}} {ids} --go").returncode, store.rows([key])) == (0, {})
 
 
 @pytest.mark.parametrize("attributes", [{"destination": "paris"}, {"destination": "job", "messageId": ""}])
