@@ -7,12 +7,15 @@ from pydantic import BaseModel, Field
 
 from claim_check import Message, PermanentError, batched
 
-from . import client
-
 
 class OrderPlaced(BaseModel):
     id: str = Field(min_length=1)
     customer: str
+
+
+def put_documents(documents: list[dict[str, Any]]) -> list[int]:
+    """Create or replace each document under its ``id``, in one request, and return an HTTP status for each."""
+    raise NotImplementedError(f"send {len(documents)} documents to your search service, with a timeout")
 
 
 def error_of(status: int) -> Exception | None:
@@ -23,7 +26,7 @@ def error_of(status: int) -> Exception | None:
 
 @batched(size=50)
 def index(documents: list[dict[str, Any]]) -> list[Exception | None]:
-    return [error_of(status) for status in client.put_documents(documents)]
+    return [error_of(status) for status in put_documents(documents)]
 
 
 def handle(order: OrderPlaced, message: Message) -> None:
