@@ -24,11 +24,11 @@ from claim_check.spec.limits import TRANSACTION_MAX_BYTES, TRANSACTION_MAX_ITEMS
 if TYPE_CHECKING:
     from claim_check.dynamodb.reads import ItemReader, Read
 
-INBOX_ROW_BYTES: Final = 16 * 1024
+_INBOX_ROW_BYTES: Final = 16 * 1024
 """The space reserved for the inbox row, which is part of every transaction."""
 
 _MAX_WRITES: Final = TRANSACTION_MAX_ITEMS - 1
-_MAX_BYTES: Final = TRANSACTION_MAX_BYTES - INBOX_ROW_BYTES
+_MAX_BYTES: Final = TRANSACTION_MAX_BYTES - _INBOX_ROW_BYTES
 
 _NO_READER: Final = (
     "tx.get() was called on a transaction that cannot read. Fix: in a test, pass dynamodb= to run_exported; "
@@ -255,7 +255,7 @@ class DynamoDbUnit(UnitOfWork):
         return (*writes, *checks)
 
     def error_of_condition(self, index: int) -> ConsumeError:
-        """Return the error for a failed condition on the write at ``index``."""
+        """Return the error for a failed condition on the write at ``index``, without asking if it lost a race."""
         if index >= len(self.writes):  # this is the check on an item that was only read
             return CommitFailed(_CHANGED.format(self.end()[index].table))
         declared = self._declared_errors[index]
@@ -264,7 +264,7 @@ class DynamoDbUnit(UnitOfWork):
         write = self.writes[index]
         return CommitFailed(f"the condition of write {index + 1} ({write.action} on {write.table}) does not hold")
 
-    def error_of_refusal(self, index: int) -> Exception:
+    def error_of_rejected_write(self, index: int) -> Exception:
         write = self.end()[index]
         changed = LostRace(ItemChanged(_CHANGED.format(write.table)))
         if index >= len(self.writes) or not self.writes[index].condition:

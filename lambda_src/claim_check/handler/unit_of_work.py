@@ -54,7 +54,6 @@ class UnitOfWork(ABC):
         call: The handler's call that it belongs to, or None if it has no inbox row.
         batch_items: The number of items, if it's for one batch of a load. Otherwise, 0.
         is_standalone: Whether the application opened it, rather than receiving it in a handler.
-        is_suspended: Whether its handler must write to a batch's transaction for now.
         has_ended: Whether it no longer accepts writes.
         has_met_duplicate: Whether a write raised an error because the same work was done before. Code that caught
             the error may have skipped the writes after it.
@@ -67,7 +66,6 @@ class UnitOfWork(ABC):
         self.call: HandlerCall | None = None
         self.batch_items = 0
         self.is_standalone = False
-        self.is_suspended = False
         self.has_ended = False
         self.has_met_duplicate = False
         self.first_refusal: Exception | None = None
@@ -92,7 +90,7 @@ class UnitOfWork(ABC):
         """Accept no more writes, and return what the store needs to commit them."""
 
     @abstractmethod
-    def error_of_refusal(self, index: int) -> Exception:
+    def error_of_rejected_write(self, index: int) -> Exception:
         """Return the error for a write that the commit rejected. It's a `LostRace` if another call may succeed."""
 
     def check_commit(self) -> None:
@@ -105,9 +103,11 @@ class UnitOfWork(ABC):
             raise self.first_refusal
 
     def check_not_suspended(self) -> None:
-        if self.is_suspended and self.call is not None:
-            self.call.progress.failure = error = InvalidSetting(_OUTER_TRANSACTION)  # even if `apply` catches it
-            raise error
+        """Raise if this is a handler's own transaction, while the handler is writing to a batch's."""
+        call = self.call
+        if call is not None and call.unit is self and call.writing_to is not self:
+            call.progress.failure = InvalidSetting(_OUTER_TRANSACTION)  # fails the attempt even if `apply` catches it
+            raise call.progress.failure
 
     @contextmanager
     def as_current(self) -> Iterator[None]:
@@ -222,11 +222,9 @@ class HandlerCall:
         batch.call = self
         batch.batch_items = items
         self.writing_to = batch
-        self.unit.is_suspended = True
         try:
             yield
         finally:
-            self.unit.is_suspended = False
             self.writing_to = self.unit
             batch.end()
 
@@ -240,6 +238,7 @@ class _Transaction(Protocol[_Unit_co]):
 
 
 def unit_of(tx: _Transaction[_Unit_co]) -> _Unit_co:
+    """Return the unit behind a ``tx``, with the type of its store."""
     return tx._unit  # noqa: SLF001 - the only way from a `tx` to the library's side
 
 

@@ -230,7 +230,7 @@ class PostgresUnit(UnitOfWork):
                 self.state.returned = True
         return self
 
-    def error_of_refusal(self, index: int) -> Exception:  # noqa: ARG002 - the commit fails as a whole
+    def error_of_rejected_write(self, index: int) -> Exception:  # noqa: ARG002 - the commit fails as a whole
         return CommitFailed("PostgreSQL rejected the commit: a deferred constraint is violated")
 
     def commit(self, statement: bytes = b"", values: Mapping[str, Any] | None = None) -> bool:
