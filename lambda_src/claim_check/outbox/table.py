@@ -79,7 +79,7 @@ class DynamoDbOutbox(OutboxItems):
             if destinations is None or row.destination in destinations:
                 yield row
 
-    def _indexed(self, shard: str, condition: str, bound: str, **options: int) -> Iterator[OutboxRow]:
+    def _indexed(self, shard: str, condition: str, bound: str, **options: Any) -> Iterator[OutboxRow]:
         condition = f"openShard = :shard AND {condition}"
         values = {":shard": shard, ":state": bound}
         return map(outbox_row, query(self._client, self.name, condition, values, IndexName=OPEN_INDEX, **options))
