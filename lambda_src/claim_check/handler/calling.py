@@ -41,6 +41,9 @@ _LOOKUPS: Final = "__claim_check_expects__"
 _COMPARES: Final = "__claim_check_compares__"
 """The attribute that marks a ``__call__`` method that already runs its instance's `expecting` functions."""
 
+HAS_MIDDLEWARE: Final = "__claim_check_has_middleware__"
+"""The attribute that says whether a `Router` runs the application's code before a route, as a decorator does."""
+
 _LAMBDA_CONTEXT: Final = frozenset(
     {"aws_request_id", "function_name", "get_remaining_time_in_millis", "invoked_function_arn", "memory_limit_in_mb"}
 )
@@ -88,7 +91,7 @@ def expecting(find: ExpectedClaim) -> Callable[[_Handler], _Handler]:
 
     On the pipeline's handler or one of its routes, the outermost ``expecting`` compares the claims before the payload
     is downloaded. Any other does so when its function is called. If ``find`` returns None before a decorator above
-    ``expecting`` has run, it's called again afterward.
+    ``expecting`` or the router's middleware has run, it's called again afterward.
 
     Args:
         find: A function that takes the `Envelope` and returns the claim that your application stored for the event, or
@@ -178,7 +181,7 @@ def check_before_download(handler: object, envelope: Envelope) -> None:
     check_claim(handler)
     is_early = False
     while (routes := getattr(handler, ROUTES, None)) is not None:
-        is_early |= _inside_decorator(handler) is not None
+        is_early |= _inside_decorator(handler) is not None or getattr(handler, HAS_MIDDLEWARE, False)
         handler = route_of(routes, envelope.event_type)
         check_claim(handler, is_early=is_early)
 
@@ -190,7 +193,7 @@ def check_claim(handler: object, *arguments: object, is_early: bool = False) -> 
     current message. Outside a consumer, as when a test calls the handler directly, nothing is compared.
 
     A lookup may need something that one of the application's decorators sets up. So if it finds nothing before such a
-    decorator has run, it isn't done yet. ``is_early`` says that there is one around the handler's router.
+    decorator has run, it isn't done yet. ``is_early`` says that the handler's router has one, or middleware.
     """
     comparisons = _comparisons_for(arguments)
     if comparisons is None:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from claim_check.errors import InvalidSetting
-from claim_check.handler.calling import blocking, check_claim, route_of
+from claim_check.handler.calling import HAS_MIDDLEWARE, blocking, check_claim, route_of
 from claim_check.handler.middleware import Middleware, checked, inside
 from claim_check.handler.signatures import HANDLE
 from claim_check.messages.event import id_text
@@ -53,6 +53,7 @@ class Router:
         self._routes: dict[str, Callable[..., Any]] = {}
         self._calls: dict[str, Callable[[Message, Any], object]] = {}
         setattr(self, ROUTES, self._routes)
+        setattr(self, HAS_MIDDLEWARE, bool(self._middleware))
 
     def on(self, *event_types: str | Enum) -> Callable[[_Handler], _Handler]:
         """Register the decorated function as the handler for one or more event types.
@@ -73,7 +74,7 @@ class Router:
             raise InvalidSetting(f'router.on: needs event types of {_NAME}. Fix: write @router.on("OrderPlaced")')
 
         def add(handler: _Handler) -> _Handler:
-            call = inside(self._middleware, blocking(handler, HANDLE, in_iterators=False))
+            call = inside(self._middleware, _call_of(handler))
             for name in dict.fromkeys(names):
                 if name in self._routes:
                     raise InvalidSetting(
@@ -87,5 +88,14 @@ class Router:
 
     def __call__(self, message: Message, tx: Any) -> object:
         """Call the handler registered for the message's event type."""
-        check_claim(route_of(self._routes, message.event_type), message)
-        return self._calls[message.event_type](message, tx)
+        return route_of(self._calls, message.event_type)(message, tx)
+
+
+def _call_of(handler: Callable[..., Any]) -> Callable[[Message, Any], object]:
+    call = blocking(handler, HANDLE, in_iterators=False)
+
+    def check_and_call(message: Message, tx: object) -> object:
+        check_claim(handler, message)  # inside the middleware, because a lookup may need what that sets up
+        return call(message, tx)
+
+    return check_and_call

@@ -2,6 +2,7 @@
 
 import inspect
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial, wraps
@@ -33,15 +34,15 @@ def called_by_function(handler):
     return lambda message, tx: handler(message, tx=tx)
 
 
-def in_router(handler):
-    router = Router()
+def in_router(handler, *middleware):
+    router = Router(middleware=middleware)
     router.on(EVENT_TYPE)(handler)
     return router
 
 
-def above_route(*decorators):
+def above_route(*decorators, middleware=()):
     handler = function()
-    router = in_router(handler)
+    router = in_router(handler, *middleware)
     for decorate in decorators:
         handler = decorate(handler)
     return router
@@ -193,6 +194,12 @@ def with_tenant(handler):
     return call
 
 
+@contextmanager
+def tenant_context(message):
+    TENANT.set(message.tenant_id)
+    yield
+
+
 def coroutine_function():
     async def handle(message, tx):
         documents(message, tx)
@@ -208,6 +215,9 @@ UNDER_A_DECORATOR = {
     "route": lambda check: in_router(with_tenant(check(function()))),
     "router": lambda check: with_tenant(in_router(check(function()))),
     "above a route": lambda check: with_tenant(above_route(check)),
+    "middleware": lambda check: in_router(check(function()), tenant_context),
+    "middleware above a route": lambda check: above_route(check, middleware=[tenant_context]),
+    "middleware of an outer router": lambda check: in_router(in_router(check(function())), tenant_context),
 }
 
 
