@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from claim_check.errors import InvalidSetting, LostLease
@@ -22,12 +22,20 @@ Middleware: TypeAlias = "Callable[[Message], AbstractContextManager[object]]"
 _Call: TypeAlias = "Callable[[Message, Any], object]"
 
 _RESTARTS: Final = (StartOver, Paused, LostRace, TransactionConflict, LostLease)
-"""The library ends a call with these so that another can follow. An error tracker shouldn't report them."""
+"""The library ends a call with these so that another can follow."""
 
 _FIX: Final = (
     "Fix: list functions that take the message, each a plain `def` with @contextlib.contextmanager. They enclose async "
     "handlers too"
 )
+
+
+class CallInterrupted(BaseException):
+    """What middleware sees in place of one of `_RESTARTS`.
+
+    An error tracker's ``except Exception`` lets it pass. After a clean exit, a middleware with a transaction of its own
+    would commit half of the handler's writes.
+    """
 
 
 def checked(middleware: Sequence[Middleware]) -> tuple[Middleware, ...]:
@@ -55,13 +63,14 @@ def _enclosed(middleware: Middleware, call: _Call) -> _Call:
     def enclosed(message: Message, tx: object) -> object:
         raised: list[BaseException] = []
         try:
-            with middleware(message):
+            with suppress(CallInterrupted), middleware(message):
                 try:
                     return call(message, tx)
                 except BaseException as error:
                     raised.append(error)
-                    if not (isinstance(error, Exception) and isinstance(deciding_error(error), _RESTARTS)):
-                        raise
+                    if isinstance(error, Exception) and isinstance(deciding_error(error), _RESTARTS):
+                        raise CallInterrupted from None
+                    raise
             raise raised[0]  # if a suppressed error ended here, the writes before it would commit
         finally:
             raised.clear()  # its traceback leads back to this frame, and keeps the handler's data in memory

@@ -2,7 +2,8 @@
 
 import asyncio
 import functools
-from contextlib import asynccontextmanager, contextmanager, suppress
+import sqlite3
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from enum import Enum, StrEnum
@@ -220,15 +221,20 @@ def test_middleware_can_replace_an_error():
     assert (result.rows("calls"), result.attempts, type(result.error)) == ([], 1, PermanentError)
 
 
-def test_a_paused_load_leaves_middleware_without_an_error_and_resumes():
+def test_an_interrupted_call_is_neither_an_error_nor_a_success_to_middleware():
     def load(_message, tx):
+        own_database.execute("INSERT INTO entries VALUES ('debit')")
         tx.load(range(250), lambda numbers, tx: [tx.put(CALLS, {"id": str(number)}) for number in numbers])
+        own_database.execute("INSERT INTO entries VALUES ('credit')")
 
     steps = []
-    result = run(enclosed(load, noting("a", steps)), interruptions=2)
+    with closing(sqlite3.connect(":memory:", check_same_thread=False)) as own_database:
+        own_database.execute("CREATE TABLE entries (kind)")
+        result = run(enclosed(load, noting("a", steps), lambda _: own_database), interruptions=2)
+        assert own_database.execute("SELECT kind FROM entries").fetchall() == [("debit",), ("credit",)]
     assert (result.error, len(result.rows("calls"))) == (None, 250)
+    assert (set(steps[:-1]), steps[-1]) == ({"a enters"}, "a leaves")
     assert len(steps) > 2
-    assert set(steps) == {"a enters", "a leaves"}
 
 
 def test_middleware_runs_for_neither_a_duplicate_nor_an_unrouted_event(world):
