@@ -17,7 +17,6 @@ Fit: TypeAlias = Callable[[tuple[Any, ...]], Sequence[object]]
 """Turns the arguments that the library has for a handler into those that the handler takes."""
 
 NAMES_OF_TX: Final = frozenset({"tx", "_tx", "transaction"})
-_NAMES_OF_MESSAGE: Final = frozenset({"message", "_message"})
 
 _UNRESOLVED: Final = (
     "{name}: the annotation of `{parameter}` can't be resolved, so it's unknown whether that's the payload. Fix: "
@@ -50,6 +49,10 @@ class _Kind(Enum):
     OTHER_CLASS = "other class"
 
 
+_KINDS_BY_NAME: Final = {"message": _Kind.MESSAGE, "_message": _Kind.MESSAGE, "transaction": _Kind.TX}
+"""What a name asks for, unless its annotation is a model."""
+
+
 class _Wish(NamedTuple):
     parameter: Parameter
     kind: _Kind
@@ -68,7 +71,7 @@ def fit_by_annotations(
         InvalidSetting: A parameter can't be filled.
     """
     positional = [one for one in parameters if one.kind in {one.POSITIONAL_ONLY, one.POSITIONAL_OR_KEYWORD}]
-    wishes = [_wish_of(one, namespace) for one in positional]
+    wishes = [_wish_of(one, namespace, is_first=one is positional[0]) for one in positional]
     if not wishes:
         return None
     _check_first(wishes[0], name, is_decorated=is_decorated)
@@ -131,20 +134,22 @@ def _is_required(parameter: Parameter) -> bool:
     return parameter.default is parameter.empty and not is_variadic
 
 
-def _wish_of(parameter: Parameter, namespace: dict[str, Any]) -> _Wish:
+def _wish_of(parameter: Parameter, namespace: dict[str, Any], *, is_first: bool) -> _Wish:
     """Resolve one annotation by itself, because `Message` and `Transaction` are often imported only for checkers."""
-    if parameter.name in NAMES_OF_TX:
+    if parameter.name in {"tx", "_tx"}:
         return _Wish(parameter, _Kind.TX, None)
     holder = SimpleNamespace(__annotations__={"it": parameter.annotation})
     try:
         annotation = typing.get_type_hints(holder, namespace, include_extras=True)["it"]
+        kind = _kind_of(annotation)  # this evaluates a `type` statement, which may also be recursive
     except Exception:  # noqa: BLE001 - an annotation can be any expression
-        return _Wish(parameter, _kind_in_text(str(parameter.annotation)), None)
-    kind = _kind_of(annotation)
+        annotation, kind = None, _kind_in_text(str(parameter.annotation))
+        if is_first and kind is not _Kind.MESSAGE:  # it may be a model, even with a name such as CardTransaction
+            return _Wish(parameter, _Kind.UNRESOLVED, None)
     if kind is _Kind.PAYLOAD and not _is_required(parameter):
         kind = _Kind.OTHER_CLASS
-    if kind in {_Kind.ANYTHING, _Kind.OTHER_CLASS} and parameter.name in _NAMES_OF_MESSAGE:
-        kind = _Kind.MESSAGE
+    if kind is not _Kind.PAYLOAD:
+        kind = _KINDS_BY_NAME.get(parameter.name, kind)
     return _Wish(parameter, kind, annotation)
 
 

@@ -182,6 +182,8 @@ TYPED = {
     "def handle(tx, a: Order)": "Transaction Order",
     "def handle(tx, a: Message)": "Transaction Message",
     "def handle(message: Order)": "Order",
+    "def handle(transaction: Order, tx)": "Order Transaction",
+    "def handle(a: Order, transaction: 'Tx', message: 'Msg')": "Order Transaction Message",
     "def handle(a: Order | None)": "Order",
     "def handle(a: dict[str, Refund | str])": "dict",
     "def handle(a: Annotated[Order | Refund, Field(union_mode='left_to_right')])": "Order",
@@ -220,6 +222,16 @@ def test_message_and_transaction_may_be_imported_only_for_type_checkers(is_postp
     assert seen == ["Order Message Transaction", "Message Transaction"]
 
 
+@pytest.mark.parametrize("value", ["cc.Transaction", "dict[str, Alias] | int"], ids=["for checkers", "recursive"])
+def test_an_alias_that_cannot_be_followed_to_its_end_asks_for_nothing(value):
+    if sys.version_info >= (3, 12):
+        alias = f"type Alias = {value}"
+    else:  # a `type` statement's value is evaluated when it's read
+        alias = f"class A:\n __value__ = property(lambda _: {value})\nAlias = A()"
+    run(define(f"{alias}\ndef handle(a, b: Alias)"))
+    assert seen == ["Message Transaction"]
+
+
 @pytest.mark.parametrize("load", [run, routed])
 @pytest.mark.parametrize(
     "source, text",
@@ -230,6 +242,8 @@ def test_message_and_transaction_may_be_imported_only_for_type_checkers(is_postp
         ("def handle(a: Order, *, tx=None)", "nothing is passed for `tx`"),
         ("def handle(a: 'Elsewhere', tx)", "`a` can't be resolved.* not under TYPE_CHECKING"),
         ("def handle(a: list['Elsewhere'])", "`a` can't be resolved"),
+        ("def handle(a: 'CardTransaction', tx)", "`a` can't be resolved"),
+        ("def handle(transaction: 'Elsewhere', tx)", "`transaction` can't be resolved"),
         ("def handle(a: dict, tx)", "`a` isn't Message, a pydantic 2 model, or a dataclass"),
         ("def handle(a: list[Message])", "`a` isn't Message"),
         ("def handle(a: Unparsable)", "pydantic can't parse the type of `a`"),
