@@ -55,7 +55,7 @@ _NOT_AN_ENTRY_POINT: Final = (
 )
 _HIDDEN_MODEL: Final = (
     "{}: reads {} from a Message, because its decorator takes the message instead of the parsed payload. Fix: make "
-    "the decorator's wrapper take *args, or replace the decorator with a Router's middleware"
+    "the decorator's wrapper take *args in its place, or replace the decorator with a Router's middleware"
 )
 _RETURNED_FAILURES: Final = (
     "{}: returned batchItemFailures, so nothing was committed. Fix: raise the exception instead, so that the log shows "
