@@ -1,5 +1,6 @@
 """Tests a handler that reads the time, on a frozen clock that follows the simulated one."""
 
+import time
 from datetime import UTC, datetime
 
 from freezegun import freeze_time
@@ -14,7 +15,7 @@ class Report(BaseModel):
 
 
 def publish(report: Report) -> None:
-    remaining = (report.embargo - datetime.now(UTC)).total_seconds()
+    remaining = report.embargo.timestamp() - time.time()
     if remaining > 0:
         raise RetryLater("the report is under embargo", seconds=remaining, waiting=True)
 

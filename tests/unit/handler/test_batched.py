@@ -128,6 +128,12 @@ def test_a_fifo_batch_has_one_message_of_each_group(groups, sizes):
         assert [item for item in api.items if int(item[1:]) % groups == group] == sorted(api.items)[group::groups]
 
 
+def test_a_batch_works_with_either_inbox(store_url):
+    api = Api(lambda items: [PermanentError() if item == "e03" else None for item in items])
+    result = run_batch(lambda message: api.send(message.message_id), events(12), batch_size=12, database=store_url)
+    assert (api.sizes, list(result.dead_letters)) == ([12], ["e03"])
+
+
 def test_a_message_that_waits_for_a_joined_ones_memory_gets_the_next_batch(monkeypatch):
     monkeypatch.setattr(collector, "QUIET_SECONDS", 0.02)
     world, api = Fakes(), Api()
