@@ -24,7 +24,7 @@ HANDLER_PACKAGE = Path(claim_check_examples.__file__).parent
 
 
 class OrdersStack(Stack):
-    """A function that places orders, the outbox that publishes them, and a FIFO pipeline that writes invoices."""
+    """A function that places orders, the outbox that publishes them, and a FIFO pipeline that invoices and reminds."""
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **kwargs: Any) -> None:
         kwargs.setdefault("env", settings.env)
@@ -38,7 +38,7 @@ class OrdersStack(Stack):
             self,
             "Pipeline",
             consumer_name="invoices",
-            handler="claim_check_examples.orders:invoice",
+            handler="claim_check_examples.orders:router",
             handler_package=HANDLER_PACKAGE,
             handler_environment={"ORDERS_TABLE": table.table_name},
             fifo=FifoOptions(on_poison="dead-letter"),
@@ -57,6 +57,7 @@ class OrdersStack(Stack):
             "Outbox",
             name="orders",
             destinations={"invoices": pipeline},
+            max_delay=Duration.days(14),  # for payment reminders
             handler_package=HANDLER_PACKAGE,
             alarm_topic=alarm_topic,
             log_retention=settings.log_retention,

@@ -7,9 +7,13 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
+import aws_cdk as cdk
 import pytest
+from aws_cdk import aws_sns as sns
 from typer.testing import CliRunner
 
 from claim_check.dynamodb.client import to_dynamodb
@@ -18,13 +22,16 @@ from claim_check.outbox.relay import TOO_OLD
 from claim_check.outbox.table import DynamoDbOutbox
 from claim_check.spec import object_keys, tables
 from claim_check.spec.limits import DAY_SECONDS
-from claim_check_examples.orders import ORDER_PLACED, Order
+from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, DomainTable, FifoOptions, Outbox
+from claim_check_examples.orders import ORDER_PLACED, PAYMENT_DUE, Order
 from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
 from demo.orders import DESTINATION, Orders, OrdersDeployment, find_orders
 from demo.scenario import TENANT
 from demo.waiting import wait_until
+from stacks.examples.orders_stack import HANDLER_PACKAGE
 from tests.integration.conftest import OutputsOf
+from tests.support.deployed import deploy
 
 
 @pytest.fixture(scope="module")
@@ -136,3 +143,66 @@ def test_expired_row_fails_and_discarding_it_unblocks_its_group(
 
     assert wait_until(sent, what="the row behind it")
     assert table.rows([key])[key].state == "DISCARDED"
+
+
+def synthesize_fan_out(folder: Path) -> None:
+    """The example's functions, with an outbox that publishes to a FIFO topic. Each subscriber has its own table."""
+    app = cdk.App(outdir=str(folder))
+    stack = cdk.Stack(app, "Shop")
+    topic = sns.Topic(stack, "Topic", fifo=True)
+    code: dict[str, Any] = {"handler_package": HANDLER_PACKAGE}
+    pipelines: list[ClaimCheckPipeline] = []
+    for name in ("Billing", "Audit"):
+        rows = DomainTable(stack, f"{name}Rows", sort_key="sk").table
+        pipeline = ClaimCheckPipeline(
+            stack,
+            name,
+            handler="claim_check_examples.orders:router",
+            handler_environment={"ORDERS_TABLE": rows.table_name},
+            fifo=FifoOptions(on_poison="block"),
+            bucket=pipelines[0].bucket if pipelines else None,
+            **code,
+        )
+        pipeline.grant_handler_table(rows, ["get", "put"])
+        pipeline.subscribe(topic)
+        pipelines.append(pipeline)
+    outbox = Outbox(stack, "Outbox", max_delay=cdk.Duration.days(30), **code)
+    outbox.add_destination(DESTINATION, pipelines[0], topic=topic)
+    environment = {"ORDERS_TABLE": rows.table_name, **outbox.stage_environment()}
+    api = ClaimCheckFunction(stack, "Api", handler="claim_check_examples.orders.place", environment=environment, **code)
+    outbox.grant_stage(api)
+    rows.grant(api, "dynamodb:PutItem")
+    app.synth()
+
+
+def test_a_delayed_event_reaches_each_subscriber_of_a_fifo_topic_with_iam_enforced(tmp_path: Path) -> None:
+    synthesize_fan_out(tmp_path)
+    with EmbeddedAws(enforce_iam=True) as aws:
+        stack = deploy(aws, tmp_path)["Shop"]
+        billing, audit, outbox = (
+            stack.physical_id(name, resource_type="AWS::DynamoDB::Table")
+            for name in ("BillingRows", "AuditRows", "Outbox")
+        )
+        api, sweeper = (
+            stack.physical_id(name, resource_type="AWS::Lambda::Function") for name in ("Api", "OutboxSweep")
+        )
+        shop = OrdersDeployment(aws=aws, place_function=api, sweep_function=sweeper, orders=audit, outbox=outbox)
+
+        def written() -> list[list[tuple[str, str]]]:
+            tables_items = (aws.dynamodb.scan(TableName=name)["Items"] for name in (billing, audit))
+            keys = ([(item["pk"]["S"].partition("#")[2], item["sk"]["S"]) for item in one] for one in tables_items)
+            return [sorted(key for key in some if key[1] != "order") for some in keys]
+
+        due = {}
+        for name, delay in [("later", timedelta(days=29)), ("soon", timedelta(seconds=2))]:
+            due[name] = datetime.now(UTC) + delay
+            place(shop, {**order_of(name, customer="c-1"), "payBy": due[name].isoformat()})
+        invoices = [("later", "invoice"), ("soon", "invoice")]
+        wait_until(lambda: written() == [invoices] * 2, what="the invoices, which the waiting events don't hold up")
+        wait_until(lambda: sweep(shop)["sent"], what="the sweep to send the reminder")
+        wait_until(lambda: written() == [[*invoices, ("soon", "reminder")]] * 2, what="the reminders")
+
+        rows = DynamoDbOutbox(aws.dynamodb, outbox).tenant_rows(TENANT)
+        reminders = {row.message_id: row for row in rows if row.event_type == PAYMENT_DUE}
+    assert reminders[f"{PAYMENT_DUE}-later"].state == "SCHEDULED"
+    assert reminders[f"{PAYMENT_DUE}-soon"].updated_at >= due["soon"].timestamp()

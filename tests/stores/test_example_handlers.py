@@ -8,7 +8,7 @@ import pytest
 
 from claim_check import Table
 from claim_check.dynamodb.client import from_dynamodb, to_dynamodb
-from claim_check.testing import run
+from claim_check.testing import run, run_batch
 from claim_check_examples import evidence, orders, wallet
 
 TENANT = "tenant-1"
@@ -57,9 +57,9 @@ def order_of(cents, order_id="o-1"):
 
 
 def invoice(rows, order, **fields):
-    event = {"message_id": "OrderPlaced-o-1", "domain_ref": {"orderId": "o-1"}, **fields}
+    event = {"event_type": "OrderPlaced", "message_id": "OrderPlaced-o-1", "domain_ref": {"orderId": "o-1"}, **fields}
     payload = json.dumps(order).encode()
-    return run(orders.invoice, payload, content_type="application/json", dynamodb=rows.client, **event)
+    return run(orders.router, payload, content_type="application/json", dynamodb=rows.client, **event)
 
 
 def test_a_small_order_that_was_placed_is_invoiced(rows):
@@ -87,6 +87,14 @@ def test_an_order_that_differs_from_its_row_is_not_invoiced(rows, order, fields)
 def test_an_order_that_was_published_without_a_row_is_invoiced(rows):
     assert invoice(rows, order_of(700)).dead_lettered is None
     assert rows.column("cents") == {"invoice": 700}
+
+
+@pytest.mark.parametrize("paid, expected", [([], {"reminder"}), (["payment"], {"payment"})], ids=["unpaid", "paid"])
+def test_only_an_unpaid_order_gets_a_reminder(rows, paid, expected):
+    for sort_key in paid:
+        rows.put(pk="tenant-1#o-1", sk=sort_key)
+    assert run_batch(orders.router, [orders.payment_due(order_of(700))], dynamodb=rows.client).dead_lettered is None
+    assert rows.column("pk").keys() == expected
 
 
 # --- Wallet ---------------------------------------------------------------------------------------------------------
