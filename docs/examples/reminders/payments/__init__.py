@@ -1,0 +1,1 @@
+"""The handlers of a pipeline that sends reminders to itself."""
