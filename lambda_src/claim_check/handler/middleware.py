@@ -43,13 +43,16 @@ def checked(middleware: Sequence[Middleware]) -> tuple[Middleware, ...]:
     if not isinstance(middleware, Sequence):
         raise InvalidSetting(f"middleware: must be a list. {_FIX}")
     for index, item in enumerate(middleware):
-        if not callable(item) or inspect.isgeneratorfunction(item) or _is_async(inspect.unwrap(item)):
+        if not _may_return_context_manager(item):
             raise InvalidSetting(f"middleware[{index}]: doesn't return a context manager for `with`. {_FIX}")
     return tuple(middleware)
 
 
-def _is_async(function: object) -> bool:
-    return inspect.isasyncgenfunction(function) or inspect.iscoroutinefunction(function)
+def _may_return_context_manager(item: object) -> bool:
+    if not callable(item) or inspect.isgeneratorfunction(item):
+        return False
+    function = inspect.unwrap(item)
+    return not (inspect.isasyncgenfunction(function) or inspect.iscoroutinefunction(function))
 
 
 def inside(middleware: Sequence[Middleware], call: _Call) -> _Call:
