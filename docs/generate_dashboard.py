@@ -107,7 +107,7 @@ def picture() -> str:
     """Render a pipeline's overview dashboard as SVG."""
     stack = Stack(App(), "shop")
     Annotations.of(stack).acknowledge_warning("claim-check:silent-alarms")
-    PipelineDashboard(stack, "D", pipeline=ClaimCheckPipeline(stack, "Orders", handler="claim_check.handlers:none"))
+    PipelineDashboard(stack, "D", pipeline=ClaimCheckPipeline(stack, "Orders", handler="claim_check.handlers:consumer"))
     resources = Template.from_stack(stack).to_json()["Resources"]
     widgets = body_of(
         next(resource for name, resource in resources.items() if name.startswith("DDashboard"))["Properties"]

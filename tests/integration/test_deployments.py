@@ -319,7 +319,7 @@ def deploy_with_migration(aws, folder):
     app = cdk.App(post_cli_context=context, outdir=str(folder))
     stack = cdk.Stack(app, "Archive")
     store = PostgresStore(secretsmanager.Secret.from_secret_name_v2(stack, "Secret", SECRET))
-    ClaimCheckPipeline(stack, "Uploads", consumer_name="Uploads", handler="claim_check.handlers:none", store=store)
+    ClaimCheckPipeline(stack, "Uploads", consumer_name="Uploads", handler="claim_check.handlers:consumer", store=store)
     PostgresMigration(stack, "Migration", store=store)
     app.synth()
     deploy_assembly(aws, folder, timeout=120)

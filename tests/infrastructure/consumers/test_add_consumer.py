@@ -28,7 +28,7 @@ from tests.support.templates import (
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 FITTING: dict[str, Any] = {"timeout": cdk.Duration.minutes(3), "memory_size": 512}
 
 

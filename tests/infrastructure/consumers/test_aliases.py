@@ -26,7 +26,7 @@ from tests.support.templates import (
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 MAPPING = "AWS::Lambda::EventSourceMapping"
 
 

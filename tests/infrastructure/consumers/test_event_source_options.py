@@ -11,7 +11,7 @@ from tests.support.templates import make_function, make_stack, new_stack, only
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 OPTIONS = {"enabled": False, "metrics_config": lambda_.MetricsConfig(metrics=[lambda_.MetricType.EVENT_COUNT])}
 
 

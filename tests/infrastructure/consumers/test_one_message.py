@@ -27,7 +27,7 @@ from tests.support.templates import imported_vpc, make_function, new_stack, only
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 MAPPING = "AWS::Lambda::EventSourceMapping"
 ONE_MESSAGE = {"CLAIM_CHECK_CONCURRENCY": "1", "CLAIM_CHECK_ONE_MESSAGE": "true"}
 THREADS = {"CLAIM_CHECK_CONCURRENCY": "10", "CLAIM_CHECK_ONE_MESSAGE": "false"}

@@ -303,7 +303,7 @@ def test_allowing_a_second_redrive_adds_another_archive_period_to_the_payload_re
 @pytest.mark.slow
 def test_adding_an_archive_extends_payload_retention_that_an_upload_api_already_extended() -> None:
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:none")
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:consumer")
     UploadApi(stack, "Uploads", pipeline=pipeline)
     assert isinstance(pipeline.bucket, PayloadBucket)
     before = pipeline.bucket.retention_plan()

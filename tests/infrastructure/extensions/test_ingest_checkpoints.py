@@ -10,7 +10,7 @@ from tests.support.templates import resources, unbundled_stack
 
 pytestmark = pytest.mark.slow
 
-HANDLERS = {"apply_put": "claim_check.handlers:none", "apply_delete": "claim_check.handlers:none"}
+HANDLERS = {"apply_put": "claim_check.handlers:consumer", "apply_delete": "claim_check.handlers:consumer"}
 
 
 def deployed_names(*, bucket_names, shares_ledger):

@@ -11,7 +11,7 @@ from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, Outbox, Po
 from claim_check_cdk.extensions.postgres_migration import PostgresMigration
 from tests.support.templates import findings, make_stack
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 
 
 @pytest.fixture(scope="module")

@@ -29,7 +29,7 @@ from tests.support.templates import PROJECT, errors_of, flags, imported_queue, m
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 
 
 def pipeline(stack, **options):

@@ -24,7 +24,7 @@ from tests.support.templates import findings, imported_vpc, make_stack, new_stac
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 BOUNDARY = "arn:aws:iam::111122223333:policy/team"
 
 

@@ -16,7 +16,7 @@ from tests.support.templates import make_stack, only, resources, rules_of, warni
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 CONSTRUCTS = [
     name
     for name in ours.__all__

@@ -23,7 +23,7 @@ class Sample:
         self.stack = make_stack()
         self.topic = AlarmTopic(self.stack, "Topic").topic
         pipeline = ClaimCheckPipeline(
-            self.stack, "Pipeline", consumer_name="scans", handler="claim_check.handlers:none"
+            self.stack, "Pipeline", consumer_name="scans", handler="claim_check.handlers:consumer"
         )
         self.producer = ProducerFunction(self.stack, "Producer", pipeline=pipeline, alarm_topic=self.topic)
         self.uploads = UploadApi(self.stack, "Uploads", pipeline=pipeline, alarm_topic=self.topic)

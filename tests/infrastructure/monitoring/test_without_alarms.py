@@ -21,7 +21,7 @@ from tests.support.templates import findings, make_function, make_stack, resourc
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 ALARM = "AWS::CloudWatch::Alarm"
 
 

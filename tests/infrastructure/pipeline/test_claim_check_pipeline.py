@@ -557,7 +557,7 @@ def test_another_pipelines_producer_variables_are_rejected_with_advice_to_use_an
     variables = ClaimCheckPipeline(stack, "Second").producer_environment()
     value = variables if argument == "handler_environment" else {"environment": variables}
     with pytest.raises(InvalidSettingsError) as raised:
-        ClaimCheckPipeline(stack, "First", handler="claim_check.handlers:none", **{argument: value})
+        ClaimCheckPipeline(stack, "First", handler="claim_check.handlers:consumer", **{argument: value})
     (mistake,) = raised.value.mistakes
     assert mistake.argument == argument
     assert "outbox.stage_environment()" in mistake.fix

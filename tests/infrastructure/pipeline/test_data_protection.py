@@ -22,7 +22,7 @@ DAY: Final = 86_400
 
 def test_the_documented_retention_periods_match_the_constructs() -> None:
     stack = make_stack()
-    handler = "claim_check.handlers:none"
+    handler = "claim_check.handlers:consumer"
     ClaimCheckPipeline(stack, "Pipeline", handler=handler, alarms=False)
     archived = ClaimCheckPipeline(stack, "Archived", handler=handler, alarms=False)
     DlqMonitor(stack, "Archive", queue=archived.queue, consumer_name="Archived", archive=ArchiveOptions())

@@ -9,7 +9,7 @@ from tests.support.templates import make_stack
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 
 
 @pytest.mark.parametrize("options", [{}, {"log_tracebacks": True}], ids=["default", "on"])

@@ -114,7 +114,7 @@ def test_a_cross_account_grant_on_an_imported_resource_warns_about_its_policy(
 
 def test_a_cross_account_consumer_with_isolated_tenants_gets_only_the_payload_role() -> None:
     stack = make_stack(env=ENV)
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:none", isolate_tenants=True)
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:consumer", isolate_tenants=True)
     pipeline.grant_consume(iam.ArnPrincipal(THEIRS))
     template = Template.from_stack(stack)
     policies = {

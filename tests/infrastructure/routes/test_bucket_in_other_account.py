@@ -23,7 +23,7 @@ from tests.support.templates import (
 
 pytestmark = pytest.mark.slow
 
-HANDLER = "claim_check.handlers:none"
+HANDLER = "claim_check.handlers:consumer"
 HERE = cdk.Environment(account="111122223333", region="eu-west-1")
 OTHER_ACCOUNT = cdk.Environment(account="444455556666", region="eu-west-1")
 OTHER_REGION = cdk.Environment(account="111122223333", region="us-east-1")

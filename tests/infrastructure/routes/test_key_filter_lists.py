@@ -11,7 +11,7 @@ from tests.support.templates import errors_of, only, unbundled_stack
 
 pytestmark = pytest.mark.slow
 
-HANDLERS = {"apply_put": "claim_check.handlers:none", "apply_delete": "claim_check.handlers:none"}
+HANDLERS = {"apply_put": "claim_check.handlers:consumer", "apply_delete": "claim_check.handlers:consumer"}
 
 
 def ingest(stack, *selections):
