@@ -139,8 +139,7 @@ class UnitOfWork(ABC):
     def end_reads(self) -> str | None:
         """Release what the handler's reads hold in the database, so that a load can start, and return None.
 
-        If the handler has done more than read, return a phrase such as ``written`` instead. It completes the error
-        "the handler has ... before tx.load()".
+        If the handler has done more than read, return a phrase such as ``written`` instead, for use in an error.
         """
 
     def check_flushed(self) -> None:  # noqa: B027 - only PostgreSQL has such libraries
