@@ -9,10 +9,10 @@ from claim_check.spec.tables import OPEN_INDEX, PARTITION_KEY, TTL
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import format_seconds
-from claim_check_cdk.base.registry import shared_facts
+from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.tokens import known_seconds, lazy_number
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported
-from claim_check_cdk.buckets.buckets import (
+from claim_check_cdk.buckets.bucket_policies import (
     check_names,
     empty_if_destroyed,
     grant_objects,
@@ -21,7 +21,7 @@ from claim_check_cdk.buckets.buckets import (
     payload_prefixes,
     refuse_unconditional_writes,
 )
-from claim_check_cdk.policies.service_access import grant_queue, with_key
+from claim_check_cdk.policies.grants import grant_queue, with_key
 from claim_check_cdk.queues.queue_arguments import (
     QueueArguments,
     has_library_consumer,

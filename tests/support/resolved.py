@@ -1,6 +1,6 @@
 """Reduces a cloud assembly to facts that don't depend on which stack holds a resource.
 
-This shares no code with `claim_check_cdk.rules.template`, so that a mistake there can't hide itself.
+This shares no code with `claim_check_cdk.base.templates`, so that a mistake there can't hide itself.
 """
 
 import json

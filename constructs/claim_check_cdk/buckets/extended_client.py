@@ -15,16 +15,17 @@ from constructs import Construct
 from claim_check.settings import TENANT_PLACEHOLDER
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import is_token
 from claim_check_cdk.base.validation import Mistakes, describe
-from claim_check_cdk.buckets.buckets import grant_objects, make_bucket
+from claim_check_cdk.buckets.bucket_policies import grant_objects
+from claim_check_cdk.buckets.buckets import make_bucket
 from claim_check_cdk.buckets.sender_bucket import SenderBucket, check_prefix, common_prefix, key_pattern
-from claim_check_cdk.policies.service_access import with_key
+from claim_check_cdk.policies.grants import with_key
 from claim_check_cdk.queues.retained_for_queues import PlannedQueue, RetainedForQueues
 from claim_check_cdk.retention_plan import RetentionPlan
 from claim_check_cdk.rules.buckets import check_lifecycle
 from claim_check_cdk.rules.findings import Finding
-from claim_check_cdk.rules.template import Templates
 
 
 @checks_arguments()

@@ -11,15 +11,15 @@ from aws_cdk import aws_s3 as s3
 from constructs import Construct
 
 from claim_check.settings import TENANT_PLACEHOLDER, is_foreign_prefix
+from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.validation import Mistakes
-from claim_check_cdk.buckets.buckets import grant_objects
-from claim_check_cdk.policies.service_access import is_foreign
+from claim_check_cdk.buckets.bucket_policies import grant_objects
+from claim_check_cdk.policies.grants import is_foreign
 from claim_check_cdk.queues.retained_for_queues import RetainedForQueues
 from claim_check_cdk.retention_plan import RetentionPlan
 from claim_check_cdk.rules.buckets import check_lifecycle
 from claim_check_cdk.rules.findings import Finding
 from claim_check_cdk.rules.parts import fixed_expirations
-from claim_check_cdk.rules.template import Templates
 
 _RETENTION_FIX: Final = (
     "lengthen or remove the rule. If you can't, shorten the plan below, for example by passing a shorter "

@@ -15,14 +15,14 @@ from constructs import Construct, IConstruct
 from claim_check.settings import memory_for_payloads
 from claim_check.spec.limits import MIB
 from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.templates import Resource
 from claim_check_cdk.base.tokens import known, known_seconds
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.functions.versions import renew_version_on_replacement
+from claim_check_cdk.policies.statements import covers, listed
 from claim_check_cdk.rules.findings import Finding, check_resource
 from claim_check_cdk.rules.functions import LAMBDA_DEFAULT_SECONDS
-from claim_check_cdk.rules.resource_policies import covers, listed
-from claim_check_cdk.rules.template import Resource
 from claim_check_cdk.stores.exclusive import use_alone
 from claim_check_cdk.stores.postgres_store import PostgresStore
 

@@ -13,7 +13,8 @@ from aws_cdk.aws_lambda_event_sources import SqsEventSourceProps
 from constructs import Construct
 
 from claim_check_cdk.base.acknowledgements import acknowledge
-from claim_check_cdk.base.registry import Registry, reference_to
+from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.shared import reference_to
 from claim_check_cdk.base.validation import Mistakes, is_imported, validate_at_synth
 from claim_check_cdk.routes.route_order import deploy_before_routes
 from claim_check_cdk.rules.refusals import check_aws_accepts

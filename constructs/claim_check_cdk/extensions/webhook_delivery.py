@@ -37,7 +37,7 @@ from claim_check_cdk.functions.claim_check_function import reject_own_options
 from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
 from claim_check_cdk.pipeline.environment import WEBHOOK_HANDLER
 from claim_check_cdk.pipeline.props import EventProps
-from claim_check_cdk.policies.service_access import grant_key
+from claim_check_cdk.policies.grants import grant_key
 from claim_check_cdk.queues.message_queue import MessageQueue
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.retention_plan import RetentionPlan

@@ -11,6 +11,7 @@ from constructs import Construct
 
 from claim_check.spec.limits import MIB
 from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.templates import Resource, Templates
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, describe
 from claim_check_cdk.functions.handler_code import HandlerCode
 from claim_check_cdk.packaging import likely_secrets, wheels
@@ -18,7 +19,6 @@ from claim_check_cdk.packaging.bundling import Bundle
 from claim_check_cdk.rules.asset_platform import check_platform
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.imports import check_imports
-from claim_check_cdk.rules.template import Resource, Templates
 
 _AFTER_NAMING_AN_INDEX: Final = (
     "If you have a lock file, it may still pin the public package, so then lock again with --upgrade-package and each "

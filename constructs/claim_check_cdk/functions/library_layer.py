@@ -8,12 +8,12 @@ from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
 from claim_check_cdk.base.arguments import checks_arguments
+from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.functions.claim_check_function import build_asset, is_for_emulator
 from claim_check_cdk.functions.function_options import is_supported_python
 from claim_check_cdk.rules.asset_platform import check_platform
 from claim_check_cdk.rules.findings import Finding, check_final_template
-from claim_check_cdk.rules.template import Templates
 
 
 @checks_arguments()

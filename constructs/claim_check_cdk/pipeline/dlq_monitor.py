@@ -27,14 +27,11 @@ from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, HOUR, format_seconds, seconds_or
 from claim_check_cdk.base.findings import report, report_at_synth
 from claim_check_cdk.base.registry import Registry, is_known_same_resource, is_same_resource
+from claim_check_cdk.base.templates import Resource
 from claim_check_cdk.base.tokens import differ, is_token, known
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported
-from claim_check_cdk.buckets.buckets import (
-    grant_objects,
-    grant_read_encryption,
-    make_bucket,
-    refuse_unconditional_writes,
-)
+from claim_check_cdk.buckets.bucket_policies import grant_objects, grant_read_encryption, refuse_unconditional_writes
+from claim_check_cdk.buckets.buckets import make_bucket
 from claim_check_cdk.consumers.props import archive_days
 from claim_check_cdk.functions.function_options import ExtensionProps, function_arguments
 from claim_check_cdk.monitoring.alarm_set import (
@@ -49,13 +46,12 @@ from claim_check_cdk.monitoring.alarm_set import (
 )
 from claim_check_cdk.parts import PipelineInbox, PipelineQueue
 from claim_check_cdk.pipeline.mismatches import warn_of_missing_key
-from claim_check_cdk.policies.service_access import grant_key
+from claim_check_cdk.policies.grants import grant_key
 from claim_check_cdk.queues.retained_for_queues import retention_of
 from claim_check_cdk.retention_plan import ARCHIVE_ROUNDING_SECONDS, RetentionPlan
 from claim_check_cdk.routes.event_rule import ScheduledFunction
 from claim_check_cdk.rules.buckets import check_archive, check_public_access
 from claim_check_cdk.rules.findings import Finding, check_resource
-from claim_check_cdk.rules.template import Resource
 from claim_check_cdk.stores.exclusive import consume_alone
 from claim_check_cdk.stores.postgres_store import PostgresStore, store_of
 from claim_check_cdk.stores.tables import grant_actions

@@ -15,7 +15,7 @@ from claim_check.spec.wire_format import Compression
 from claim_check_cdk.base.arguments import Default
 from claim_check_cdk.base.tokens import known_bytes
 from claim_check_cdk.base.validation import Mistakes
-from claim_check_cdk.buckets.buckets import check_names
+from claim_check_cdk.buckets.bucket_policies import check_names
 from claim_check_cdk.buckets.extended_client import ForeignMessages, check_foreign
 from claim_check_cdk.consumers.event_source import check_event_source_options
 from claim_check_cdk.consumers.props import ConsumerProps, archive_days

@@ -12,7 +12,7 @@ from aws_cdk import aws_iam as iam
 
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.tokens import known
-from claim_check_cdk.policies.service_access import needs_resource_policy
+from claim_check_cdk.policies.grants import needs_resource_policy
 
 _PUT_EVENTS: Final = "events:PutEvents"
 

@@ -10,11 +10,11 @@ from aws_cdk import aws_iam as iam
 from constructs import Construct
 
 from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import at_synth, is_token
-from claim_check_cdk.policies.service_access import needs_resource_policy
+from claim_check_cdk.policies.grants import needs_resource_policy
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.permissions import check_trusts_its_users
-from claim_check_cdk.rules.template import Templates
 
 _TRUSTED_ARNS: Final = "AssumeRolePolicyDocument.Statement.0.Condition.ArnLike.aws:PrincipalArn"
 

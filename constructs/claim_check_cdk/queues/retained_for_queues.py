@@ -15,7 +15,7 @@ from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES, SQS_MAX_RETENTION_SEC
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, format_seconds
 from claim_check_cdk.base.findings import report_at_synth
-from claim_check_cdk.base.registry import holder_of, shared_facts, source_queue_of, stage_of
+from claim_check_cdk.base.shared import holder_of, shared_facts, source_queue_of, stage_of
 from claim_check_cdk.base.tokens import known_seconds, lazy_number
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported, validate_at_synth
 from claim_check_cdk.retention_plan import RetentionPlan, longest

@@ -14,6 +14,7 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
 from claim_check_cdk.base.cdk_versions import add_stack_dependency
+from claim_check_cdk.base.templates import Resource
 from claim_check_cdk.base.validation import top_level_stack, validate_at_synth
 from claim_check_cdk.routes.event_bridge_setting import turn_on_event_bridge
 from claim_check_cdk.routes.event_rule import undelivered_queue
@@ -22,7 +23,6 @@ from claim_check_cdk.routes.notifications import check_access_logs, in_other_acc
 from claim_check_cdk.routes.object_rules import ObjectRules
 from claim_check_cdk.rules.bucket_events import check_name
 from claim_check_cdk.rules.findings import Finding, check_resource
-from claim_check_cdk.rules.template import Resource
 
 _CREATED: Final = ("Object Created",)
 

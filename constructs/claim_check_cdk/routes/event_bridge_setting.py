@@ -20,6 +20,7 @@ from constructs import Construct
 
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.cdk_versions import add_dependency
+from claim_check_cdk.base.templates import Resource, Templates
 from claim_check_cdk.base.validation import validate_at_synth
 from claim_check_cdk.routes.notifications import CDK_NOTIFICATIONS, has_cdk_notifications, notifies_ingest
 from claim_check_cdk.rules.bucket_events import (
@@ -32,7 +33,6 @@ from claim_check_cdk.rules.bucket_events import (
     overwriters_of,
 )
 from claim_check_cdk.rules.findings import Finding, check_final_template, check_resource, rule
-from claim_check_cdk.rules.template import Resource, Templates
 
 _CDK_HANDLER: Final = "BucketNotificationsHandler"
 _BASIC_EXECUTION: Final = "arn:<AWS::Partition>:iam::aws:policy/service-role/AWSLambdaBasicExecutionRole"

@@ -18,11 +18,12 @@ from constructs import Construct, IConstruct
 from claim_check.spec.wire_format import EVENT_SOURCE
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.registry import env_advice, is_same_resource
+from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Templates, UnknownValueError, parse_json
+from claim_check_cdk.policies.statements import principals_of
 from claim_check_cdk.routes.event_rule import EVENTS_SERVICE
 from claim_check_cdk.routes.subscription import SNS_SERVICE, Subscription, Topic
 from claim_check_cdk.rules.findings import Finding, check_final_template
-from claim_check_cdk.rules.resource_policies import principals_of, statements_on
-from claim_check_cdk.rules.template import PLACEHOLDER, Resource, Templates, UnknownValueError, parse_json
+from claim_check_cdk.rules.resource_policies import statements_on
 
 _BUS: Final = "AWS::Events::EventBus"
 _RULE: Final = "AWS::Events::Rule"

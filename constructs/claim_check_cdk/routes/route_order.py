@@ -17,8 +17,8 @@ from aws_cdk import aws_sns as sns
 from constructs import IConstruct
 
 from claim_check_cdk.base.cdk_versions import add_dependency
+from claim_check_cdk.base.templates import Resource, Templates
 from claim_check_cdk.rules.findings import Finding, check_final_template
-from claim_check_cdk.rules.template import Resource, Templates
 
 
 def deploy_before_routes(owner: IConstruct, *parts: IConstruct | None) -> None:

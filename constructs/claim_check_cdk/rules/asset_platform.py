@@ -11,9 +11,9 @@ from aws_cdk import aws_lambda as lambda_
 from packaging.tags import Tag, parse_tag
 from packaging.utils import canonicalize_name
 
+from claim_check_cdk.base.templates import Resource, UnknownValueError
 from claim_check_cdk.packaging.lambda_runtime import AMAZON_LINUX_2023_SINCE_MINOR
 from claim_check_cdk.rules.findings import Finding
-from claim_check_cdk.rules.template import Resource, UnknownValueError
 
 
 def check_platform(

@@ -14,11 +14,11 @@ from claim_check.spec.limits import (
     EVENTBRIDGE_PATTERN_CHARACTERS,
     S3_NOTIFICATIONS_PER_BUCKET,
 )
+from claim_check_cdk.base.templates import Resource, Templates, parse_json
 from claim_check_cdk.base.tokens import differ
 from claim_check_cdk.rules.deployed_names import matches, sample_of
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.resource_policies import BUCKET
-from claim_check_cdk.rules.template import Resource, Templates, parse_json
 
 NOTIFICATIONS: Final = "NotificationConfiguration"
 EVENT_BRIDGE: Final = "EventBridgeConfiguration"

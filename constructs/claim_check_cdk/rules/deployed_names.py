@@ -6,7 +6,7 @@ import re
 from itertools import product
 from typing import Final, NamedTuple
 
-from claim_check_cdk.rules.template import PLACEHOLDER, Resource, Template
+from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Template
 
 
 class _Naming(NamedTuple):

@@ -14,8 +14,8 @@ from claim_check.settings import (
     RelaySettings,
 )
 from claim_check.spec.environment import SETTING_PREFIX, Settings
+from claim_check_cdk.base.templates import Resource, Templates, UnknownValueError, parse_json
 from claim_check_cdk.rules.queues import QUEUE
-from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError, parse_json
 
 FUNCTION: Final = "AWS::Lambda::Function"
 _TASK_DEFINITION: Final = "AWS::ECS::TaskDefinition"

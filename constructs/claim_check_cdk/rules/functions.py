@@ -22,10 +22,10 @@ from claim_check.spec.limits import (
 )
 from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
 from claim_check_cdk.base.findings import Severity
+from claim_check_cdk.base.templates import PLACEHOLDER, Resource, UnknownValueError
 from claim_check_cdk.rules.deployed_names import sample_of
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.template import PLACEHOLDER, Resource, UnknownValueError
 
 LAMBDA_DEFAULT_SECONDS: Final = 3
 _LAMBDA_DEFAULT_MEMORY_MIB: Final = 128

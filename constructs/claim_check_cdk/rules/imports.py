@@ -11,13 +11,13 @@ from typing import Final
 from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check.spec.function_names import module_and_function, names_a_function
 from claim_check_cdk.base.findings import Severity
+from claim_check_cdk.base.templates import Resource, parse_json
 from claim_check_cdk.packaging.bundling import RUNTIME_PACKAGE, Bundle
 from claim_check_cdk.packaging.code_folders import child_with, importable_names, parent_with, portable_path, source_of
 from claim_check_cdk.packaging.import_scan import ImportScan, MissingImport
 from claim_check_cdk.packaging.lambda_runtime import ADDED_IN, NEWEST_KNOWN_MINOR, removed_in
 from claim_check_cdk.packaging.wheels import versions_in
 from claim_check_cdk.rules.findings import Finding
-from claim_check_cdk.rules.template import Resource, parse_json
 
 _RULE: Final = "missing-import"
 _DISTRIBUTIONS: Final = {

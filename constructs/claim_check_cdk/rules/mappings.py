@@ -7,11 +7,11 @@ from typing import Final
 
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import SQS_MAX_VISIBILITY_SECONDS
+from claim_check_cdk.base.templates import Resource, Templates, UnknownValueError
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.functions import LAMBDA_DEFAULT_SECONDS, runs_entry_point
 from claim_check_cdk.rules.queues import QUEUE, check_visibility, number_of
-from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError
 
 MAX_POLLERS: Final = 200
 """Lambda's default for the maximum number of provisioned pollers."""

@@ -23,7 +23,9 @@ from claim_check.spec.limits import (
 )
 from claim_check_cdk.base.durations import DAY, format_seconds
 from claim_check_cdk.base.findings import report
-from claim_check_cdk.base.registry import Registry, holder_of, shared_list, stage_of
+from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.shared import holder_of, shared_list, stage_of
+from claim_check_cdk.base.templates import Resource, Templates, UnknownValueError
 from claim_check_cdk.base.tokens import is_token, known, known_bytes, known_seconds
 from claim_check_cdk.base.validation import IMPORT_AS_FIFO, REPLACES_PART, is_imported, may_be_fifo
 from claim_check_cdk.retention_plan import RetentionPlan, longest
@@ -36,7 +38,6 @@ from claim_check_cdk.rules.queues import DEAD_LETTER_TARGET, QUEUE, at_most
 from claim_check_cdk.rules.refusals import refusals_of
 from claim_check_cdk.rules.resource_policies import check_policy
 from claim_check_cdk.rules.services import check_not_alias_arn
-from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError
 
 
 def apply_rules(kind: str, part: object, *, scope: Any = None, **facts: object) -> None:

@@ -16,14 +16,15 @@ from claim_check.settings import TENANT_PLACEHOLDER, ConsumerSettings, DropLocat
 from claim_check.spec.limits import IAM_MAX_MANAGED_POLICY_CHARACTERS, IAM_MAX_ROLE_POLICY_CHARACTERS
 from claim_check.spec.object_keys import PAYLOAD_PREFIX
 from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
+from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Template, Templates, UnknownValueError, parse_json
+from claim_check_cdk.policies.statements import covers, listed, principals_of
 from claim_check_cdk.rules.deployed_names import arn_of, matches, sample_of
 from claim_check_cdk.rules.deployments import Deployment
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.queues import QUEUE
-from claim_check_cdk.rules.resource_policies import BUCKET, applies_to_all, covers, listed, principals_of, statements_on
+from claim_check_cdk.rules.resource_policies import BUCKET, applies_to_all, statements_on
 from claim_check_cdk.rules.services import KEY, SENDING_KEY_ACTIONS
 from claim_check_cdk.rules.tables import TABLES
-from claim_check_cdk.rules.template import PLACEHOLDER, Resource, Template, Templates, UnknownValueError, parse_json
 
 _ROLE: Final = "AWS::IAM::Role"
 _MANAGED_POLICY: Final = "AWS::IAM::ManagedPolicy"

@@ -17,10 +17,12 @@ from constructs import Construct, IConstruct
 from claim_check_cdk.base.acknowledgements import default_policy
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.findings import Severity, report
-from claim_check_cdk.base.registry import Registry, stage_of
+from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.shared import stage_of
 from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, Mistakes, describe
-from claim_check_cdk.policies.service_access import refuse_foreign, with_key
+from claim_check_cdk.policies.grants import with_key
+from claim_check_cdk.policies.service_access import refuse_foreign
 from claim_check_cdk.rules.vpc_endpoints import check_endpoints
 
 if TYPE_CHECKING:  # Importing aws_rds takes 0.7 s, which apps without a database shouldn't pay.

@@ -22,7 +22,8 @@ import jsii
 from aws_cdk import CfnResource, ISynthesisSession, LegacyStackSynthesizer, Stack, cx_api
 from constructs import IConstruct
 
-from claim_check_cdk.base.registry import app_wide_spelling, stage_of
+from claim_check_cdk.base.registry import app_wide_spelling
+from claim_check_cdk.base.shared import stage_of
 
 _T = TypeVar("_T")
 
