@@ -5,8 +5,8 @@ pipeline, or work on their own in any stack.
 
 Settings that must agree are computed from each other. For example, a payload must outlive every message that refers to
 it: `retention_plan` has that formula, and `queues.retained_for_queues` applies it. Grants come from the construct that
-owns the resource. A constructor refuses only what no template shows, such as contradictory arguments. `rules` checks
-everything else, on the final templates.
+owns the resource. A construct builds, refuses contradictory arguments, and records what it is (`base.records`). At
+synthesis, `rules` checks those records against the final templates.
 """
 
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake
@@ -35,9 +35,12 @@ from claim_check_cdk.queues.message_queue import FifoOptions, MessageQueue
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.retention_plan import RetentionPlan
 from claim_check_cdk.routes.key_filters import KeyFilter
+from claim_check_cdk.rules import pack as _rules
 from claim_check_cdk.stores.inbox_table import InboxTable
 from claim_check_cdk.stores.postgres_store import PostgresStore
 from claim_check_cdk.stores.tables import DomainTable
+
+_rules.turn_on()
 
 __all__ = [
     "AccessLogBucket",

@@ -9,6 +9,7 @@ from claim_check.spec.tables import OPEN_INDEX, PARTITION_KEY, TTL
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import format_seconds
+from claim_check_cdk.base.records import apply_rules
 from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.tokens import known_seconds, lazy_number
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported
@@ -30,7 +31,6 @@ from claim_check_cdk.queues.queue_arguments import (
 )
 from claim_check_cdk.queues.retained_for_queues import PlannedQueue, RetainedForQueues, RetentionTerms
 from claim_check_cdk.retention_plan import RetentionPlan
-from claim_check_cdk.rules.parts import apply_rules
 from claim_check_cdk.stores.postgres_store import PostgresStore
 from claim_check_cdk.stores.tables import RetainedTable, add_open_index, make_table, prepare_table
 

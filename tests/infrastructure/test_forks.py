@@ -54,15 +54,23 @@ def rules_broken_in(stack):
     return {rule for rule, _ in all_errors_of(stack)}
 
 
-def test_the_fork_has_at_most_12_files_and_2500_lines_of_code_and_no_undefined_name(fork):
+def test_the_fork_is_whole_files_of_the_package_with_at_most_3850_lines_and_no_undefined_name(fork):
     folder = Path(fork.__file__).parent
-    code = "".join(file.read_text(encoding="utf-8") for file in folder.glob("*.py"))
-    assert sum(file.is_file() for file in folder.iterdir()) <= 12
-    assert code.count("\n") <= 2500
-    assert not re.search(r"^ *(from|import) claim_check", code, re.MULTILINE)
+    copies = {file.relative_to(folder).as_posix(): file.read_text(encoding="utf-8") for file in folder.rglob("*.py")}
+    assert "".join(copies.values()).count("\n") <= 3850
+    assert not re.search(r"^ *(from|import) claim_check", "".join(copies.values()), re.MULTILINE)
     subprocess.run(
         [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select", "F", folder], check=True
     )
+
+    def original(name):
+        root = "lambda_src/claim_check" if name.startswith("spec/") else "constructs/claim_check_cdk"
+        return re.sub(
+            r"from claim_check\w*\.", "from team_claims.", (PROJECT / root / name).read_text(encoding="utf-8")
+        )
+
+    changed = {name for name, code in copies.items() if not name.endswith("__init__.py") and code != original(name)}
+    assert changed == {"base/arguments.py", "building_blocks.py", "spec/limits.py", "spec/stored_formats.py"}
 
 
 @pytest.mark.parametrize("construct", [package.MessageQueue, package.PayloadBucket, package.InboxTable])

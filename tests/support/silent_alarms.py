@@ -2,7 +2,7 @@
 
 Constructs that the examples, the stacks, and a new project create are still checked.
 
-The rule is changed whenever its module is imported. Importing it here would add seconds to a run of unit tests.
+The module that records such alarms is changed when it's imported. Importing it here would add seconds to unit tests.
 """
 
 import sys
@@ -26,13 +26,15 @@ class _Importer(SourceFileLoader):
 
     def exec_module(self, module):
         super().exec_module(module)
-        require_action = module.require_action
+        record = module.record
 
-        def only_if_checked(*arguments):
-            if any(frame.f_code.co_filename.startswith(_CHECKED_FOLDERS) for frame, _ in traceback.walk_stack(None)):
-                require_action(*arguments)
+        def only_if_checked(scope, fact):
+            callers = (frame.f_code.co_filename for frame, _ in traceback.walk_stack(sys._getframe()))
+            is_exempt = isinstance(fact, module.AlarmsWithoutTopic)
+            if not is_exempt or any(caller.startswith(_CHECKED_FOLDERS) for caller in callers):
+                record(scope, fact)
 
-        module.require_action = only_if_checked
+        module.record = only_if_checked
 
 
 sys.meta_path.insert(0, _Importer)

@@ -6,14 +6,14 @@ them all.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
 from enum import Enum, auto
 from typing import Final
 
 from aws_cdk import Annotations
 from constructs import IConstruct
 
-from claim_check_cdk.base.validation import fail_synthesis, validate_at_synth
+from claim_check_cdk.base.shared import app_of
+from claim_check_cdk.base.validation import refuse_at_synth
 
 
 class Severity(Enum):
@@ -45,43 +45,43 @@ def severity_of(finding_id: str) -> Severity:
     return Severity.WARNING if name in _WARNINGS else Severity.ERROR
 
 
+_errors: Final[set[tuple[IConstruct, str, str, str]]] = set()
+"""The errors reported so far, so that each is printed once. An imported construct is known only by its path."""
+
+
 def report(construct: IConstruct, finding_id: str, text: str, *, severity: Severity | None = None) -> None:
-    """Report a finding, even during synthesis. ``severity`` is for a case that is less serious than its ID's usual."""
-    full_id = f"claim-check:{finding_id}"
-    severity = severity or severity_of(finding_id)
-    if severity is Severity.INFO:
-        Annotations.of(construct).add_info_v2(full_id, text)
-        return
-    Annotations.of(construct).add_warning_v2(full_id, text)
-    if severity is Severity.ERROR:
-        message = f"{text} [ack: {full_id}]"
-        fail_synthesis(construct, message, unless=lambda: _is_acknowledged(construct, full_id, text))
+    """Report a finding on a construct. ``severity`` is for a case that is less serious than its ID's usual."""
+    if annotate(construct, finding_id, text, severity) is Severity.ERROR:
+        key = (app_of(construct), construct.node.path, finding_id, text)
+        if key not in _errors:
+            _errors.add(key)
+            refuse_at_synth(construct, lambda: unless_acknowledged(construct, finding_id, text))
 
 
-def _is_acknowledged(construct: IConstruct, full_id: str, text: str) -> bool:
-    """Return whether a warning that was added to a construct has been acknowledged, before or afterward.
+def annotate(construct: IConstruct, finding_id: str, text: str, severity: Severity | None) -> Severity:
+    """Add a finding to a construct's messages, and return its severity.
 
-    The CDK can't acknowledge an error, or say whether an ID is acknowledged. But it leaves an acknowledged warning out
-    of the metadata. An earlier acknowledgment on the app counts only for the app itself, so that is asked separately.
+    The CDK can't acknowledge an error, so it's added as a warning. Fail synthesis with `unless_acknowledged`.
     """
-
-    def is_left_out(scope: IConstruct) -> bool:
-        return all(entry.data != f"{text} [ack: {full_id}]" for entry in scope.node.metadata)
-
-    if is_left_out(construct):
-        return True
-    Annotations.of(construct.node.root).add_warning_v2(full_id, text)
-    return is_left_out(construct.node.root)
+    severity = severity or severity_of(finding_id)
+    annotations = Annotations.of(construct)
+    add = annotations.add_info_v2 if severity is Severity.INFO else annotations.add_warning_v2
+    add(f"claim-check:{finding_id}", text)
+    return severity
 
 
-def report_at_synth(
-    construct: IConstruct, finding_id: str, problems: Callable[[], Iterable[str]], *, severity: Severity | None = None
-) -> None:
-    """Call ``problems`` at synthesis, once the whole app is defined, and report each text that it returns."""
+def unless_acknowledged(construct: IConstruct, finding_id: str, text: str) -> list[str]:
+    """Return the message for an annotated error, or none if it has been acknowledged, before or afterward.
 
-    def report_all() -> list[str]:
-        for text in problems():
-            report(construct, finding_id, text, severity=severity)
+    The CDK can't say whether an ID is acknowledged, but it leaves an acknowledged warning out of the metadata. An
+    earlier acknowledgment on the app counts only for the app itself, so that is asked separately.
+    """
+    message = f"{text} [ack: claim-check:{finding_id}]"
+
+    def has_warning(scope: IConstruct) -> bool:
+        return any(entry.data == message for entry in scope.node.metadata)
+
+    if not has_warning(construct):
         return []
-
-    validate_at_synth(construct, report_all)
+    annotate(construct.node.root, finding_id, text, Severity.WARNING)
+    return [message] if has_warning(construct.node.root) else []

@@ -19,16 +19,12 @@ from constructs import Construct, IConstruct
 from claim_check_cdk.base.tokens import is_token, tokens_in
 
 _Fact = TypeVar("_Fact")
-
-
 cached: Callable[[_Fact], _Fact] = cast("Any", cache)  # Its own type rejects the CDK's interfaces as unhashable.
-
 
 _OLD_COPY: Final = (
     "This app uses a copy that `make fork` made before 0.22, which would compute retention without the package's "
     "queues. Fix: run `make fork` again, and repeat your edits."
 )
-
 
 _imports: Final[dict[IResource, ResourceReference]] = {}  # Each property is a round trip to Node.js.
 

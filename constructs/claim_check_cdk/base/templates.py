@@ -22,16 +22,14 @@ import jsii
 from aws_cdk import CfnResource, ISynthesisSession, LegacyStackSynthesizer, Stack, cx_api
 from constructs import IConstruct
 
-from claim_check_cdk.base.registry import app_wide_spelling
 from claim_check_cdk.base.shared import stage_of
 
 _T = TypeVar("_T")
 
 PLACEHOLDER: Final = re.compile(r"\$\{[?\d][^}]*\}")
-_REFERENCE: Final = re.compile(r"\$\{(\d+)/(\w+)(?:\.[\w.]+)?\}")
+REFERENCE: Final = re.compile(r"\$\{(\d+)/(\w+)(?:\.[\w.]+)?\}")
 _DYNAMIC_REFERENCE: Final = re.compile(r"\{\{resolve:(?:\$\{[^}]*\}|[^}])*\}\}")
 _SUB_VARIABLE: Final = re.compile(r"\$\{([^}]*)\}")
-_NAMED_AFTER_SLASH: Final = ("AWS::DynamoDB::GlobalTable", "AWS::DynamoDB::Table", "AWS::IAM::Role")
 
 
 class UnknownValueError(Exception):
@@ -116,11 +114,9 @@ class Resource:
         return self.template.constructs.get(self.logical_id, self.template.stack)
 
 
-def _unknown(expression: object) -> str:
+def placeholder_of(expression: object) -> str:
+    """Return the placeholder for an expression whose value is known only at deployment."""
     return f"${{?{hashlib.sha256(json.dumps(expression).encode()).hexdigest()[:12]}}}"
-
-
-URL_SUFFIX: Final = _unknown({"Ref": "AWS::URLSuffix"})
 
 
 def parse_json(value: Any) -> Any:
@@ -135,7 +131,7 @@ class Template:
 
     def __init__(self, templates: Templates, stack: Stack, parent: Template | None) -> None:
         self.templates = templates
-        self._number = len(templates.all)
+        self.number = len(templates.all)
         self.parent = parent
         self.stack = stack
         self.body = render(stack)
@@ -155,20 +151,9 @@ class Template:
         own = [cfn for cfn in found if cfn.stack is self.stack]
         return dict(zip(self.stack.resolve([cfn.logical_id for cfn in own]), own, strict=True))
 
-    @cached_property
-    def _pseudo_parameters(self) -> Mapping[str, str]:
-        stack = self.stack
-        values = {"AWS::AccountId": stack.account, "AWS::Region": stack.region, "AWS::Partition": stack.partition}
-        return {name: self.flatten(value) for name, value in stack.resolve(values).items()}
-
-    @property
-    def region(self) -> str:
-        """The stack's Region, or a placeholder if it's known only at deployment."""
-        return self._pseudo_parameters["AWS::Region"]
-
     def reference(self, logical_id: str, attribute: str | None = None) -> str:
         suffix = f".{attribute}" if attribute else ""
-        return f"${{{self._number}/{logical_id}{suffix}}}"
+        return f"${{{self.number}/{logical_id}{suffix}}}"
 
     def output(self, name: str) -> Any:
         """Return the flattened value of a stack output, or None if there is no such output."""
@@ -196,37 +181,9 @@ class Template:
         return self._placeholder_for(value) if followed is None else followed
 
     def _placeholder_for(self, expression: object) -> str:
-        placeholder = _unknown(expression)
+        placeholder = placeholder_of(expression)
         self.unknowns[placeholder] = expression
         return placeholder
-
-    def app_wide(self, flattened: object) -> str:
-        """Spell a flattened value so that it can be compared with those of other stacks.
-
-        A ``${?…}`` placeholder can't be, because two stacks' parameters share one if they have the same name, and two
-        lookups of one SSM parameter may not.
-        """
-        return PLACEHOLDER.sub(lambda match: self._meaning_of(match[0]), str(flattened))
-
-    def _meaning_of(self, placeholder: str) -> str:
-        if _REFERENCE.fullmatch(placeholder):
-            return placeholder
-        expression = self.unknowns.get(placeholder)
-        if expression is None:  # Another stack has passed it to this one.
-            sources = [template for template in self.templates.all if placeholder in template.unknowns]
-            if source := (sources[0] if len(sources) == 1 else self.parent):
-                return source.app_wide(placeholder)
-        match expression:  # How the CDK takes the name from the ARN of an imported role or table.
-            case {"Fn::Select": [1, {"Fn::Split": ["/", {"Fn::Select": [5, {"Fn::Split": [":", arn]}]}]}]}:
-                named = self.templates.referenced(self.flatten(arn), *_NAMED_AFTER_SLASH)
-                if named is not None and named.raw("Path") in {None, "/"}:
-                    return named.reference()
-        spelling = app_wide_spelling(self.stack, expression)
-        return f"<{self._number}:{placeholder}>" if spelling is None else self.app_wide(spelling)
-
-    def spellings_of(self, pseudo_parameter: str) -> set[str]:
-        """Return the placeholder for the account, Region, or partition pseudo parameter, and its value if known."""
-        return {_unknown({"Ref": pseudo_parameter}), self._pseudo_parameters[pseudo_parameter]}
 
     def maximum_of(self, placeholder: object) -> int | None:
         """Return the largest value that a parameter allows, or None if it has no limit or isn't a parameter."""
@@ -236,13 +193,6 @@ class Template:
             if are_numbers and self.flatten({"Ref": name}) == placeholder:
                 return max(map(int, limits))
         return None if self.parent is None else self.parent.maximum_of(placeholder)
-
-    def default_of(self, placeholder: object) -> int | None:
-        """Return a parameter's default value, or None if that isn't a number or this isn't a parameter."""
-        for name, parameter in self.body.get("Parameters", {}).items():
-            if str(parameter.get("Default")).isdecimal() and self.flatten({"Ref": name}) == placeholder:
-                return int(parameter["Default"])
-        return None if self.parent is None else self.parent.default_of(placeholder)
 
     def _substitute(self, arguments: str | list[Any]) -> str:
         """Evaluate ``Fn::Sub``."""
@@ -332,7 +282,7 @@ class Templates:
 
     def referenced(self, value: object, *types: str) -> Resource | None:
         """Return the resource that a name, URL, or ARN refers to, or None if it's imported or of another type."""
-        match = _REFERENCE.fullmatch(value) if isinstance(value, str) else None
+        match = REFERENCE.fullmatch(value) if isinstance(value, str) else None
         resource = self.all[int(match[1])].resources.get(match[2]) if match else None
         return resource if resource is not None and resource.type in types else None
 

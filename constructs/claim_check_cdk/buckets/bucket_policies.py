@@ -15,9 +15,9 @@ from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
 from claim_check_cdk.base.acknowledgements import acknowledge_objects
 from claim_check_cdk.base.cdk_versions import EMPTIER_ID, auto_delete_objects
 from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.records import apply_rules
 from claim_check_cdk.base.validation import Mistakes, without_enum
 from claim_check_cdk.policies.grants import can_name, needs_resource_policy, warn_of_unnamed_role, with_key
-from claim_check_cdk.rules.parts import apply_rules
 
 _EMPTYING_PRIORITY: Final = AspectPriority.READONLY - 1
 """The aspect's priority: after any aspect that may set the removal policy, but before the read-only ones."""

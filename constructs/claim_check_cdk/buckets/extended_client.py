@@ -15,7 +15,6 @@ from constructs import Construct
 from claim_check.settings import TENANT_PLACEHOLDER
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.registry import Registry
-from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import is_token
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.buckets.bucket_policies import grant_objects
@@ -24,8 +23,6 @@ from claim_check_cdk.buckets.sender_bucket import SenderBucket, check_prefix, co
 from claim_check_cdk.policies.grants import with_key
 from claim_check_cdk.queues.retained_for_queues import PlannedQueue, RetainedForQueues
 from claim_check_cdk.retention_plan import RetentionPlan
-from claim_check_cdk.rules.buckets import check_lifecycle
-from claim_check_cdk.rules.findings import Finding
 
 
 @checks_arguments()
@@ -292,8 +289,3 @@ class ExtendedClientBucket(RetainedForQueues):
             theirs = common_prefix(reader.prefix)
             if own.startswith(theirs) or theirs.startswith(own):
                 yield from reader.plans()
-
-    def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
-        bucket = templates.resource_of(self.bucket)
-        if bucket is not None:
-            yield from check_lifecycle(bucket, plan, prefix=common_prefix(self.prefix), noncurrent=False)

@@ -2,34 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import replace
-from typing import Final
-
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
 from constructs import Construct
 
 from claim_check.settings import TENANT_PLACEHOLDER, is_foreign_prefix
-from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.buckets.bucket_policies import grant_objects
 from claim_check_cdk.policies.grants import is_foreign
 from claim_check_cdk.queues.retained_for_queues import RetainedForQueues
-from claim_check_cdk.retention_plan import RetentionPlan
-from claim_check_cdk.rules.buckets import check_lifecycle
-from claim_check_cdk.rules.findings import Finding
-from claim_check_cdk.rules.parts import fixed_expirations
-
-_RETENTION_FIX: Final = (
-    "lengthen or remove the rule. If you can't, shorten the plan below, for example by passing a shorter "
-    "dead_letter_retention to the pipeline. Redrive its dead letters first, because that deletes the older ones, and "
-    "makes its existing payloads expire sooner"
-)
 
 
 class SenderBucket(RetainedForQueues):
-    """Checks a bucket's lifecycle rules against the queues' retention plans, or warns if the bucket is imported."""
+    """The keys that a pipeline reads in another producer's bucket, which must keep them for its queues."""
 
     _lists_versions = False
 
@@ -52,38 +37,24 @@ class SenderBucket(RetainedForQueues):
         self.bucket = bucket
         self._seen = bucket
         self.prefix = prefix
-        self._pattern = f"{key_pattern(prefix)}{suffix}"
-        self._named_by = named_by
-        self._needs_versions = needs_versions
+        self.pattern = f"{key_pattern(prefix)}{suffix}"
+        self.named_by = named_by
+        self.needs_versions = needs_versions
         versions = ", and their noncurrent versions," if needs_versions else ""
-        self._warn_if_unchecked(bucket, f"that match {self._pattern}{versions}")
+        self._warn_if_unchecked(bucket, f"that match {self.pattern}{versions}")
 
     def grant_read(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant permission to read payloads and their versions, and to tell a missing payload from denied access."""
         return grant_objects(
             grantee,
             self.bucket if is_foreign(grantee, self.bucket) else self._seen,  # Across accounts, its policy changes too.
-            [self._pattern],
+            [self.pattern],
             ["s3:GetObject", "s3:GetObjectVersion"],
             reason="Another producer chooses the keys, so its payloads are named by prefix: one bucket of its own.",
             key_actions=["kms:Decrypt"],
             listing=True,
             versions=self._lists_versions,
         )
-
-    def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
-        bucket = templates.resource_of(self.bucket)
-        if bucket is not None:
-            findings = check_lifecycle(
-                bucket,
-                plan,
-                prefix=common_prefix(self.prefix),
-                noncurrent=self._needs_versions,
-                expirations=fixed_expirations(self),
-                fix=_RETENTION_FIX,
-            )
-            for finding in findings:
-                yield replace(finding, value=f"named by {self._named_by}, {finding.value}")
 
 
 def check_prefix(mistakes: Mistakes, argument: str, prefix: str) -> None:

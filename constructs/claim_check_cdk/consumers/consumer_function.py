@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final, Literal
 
 import jsii
@@ -15,18 +15,17 @@ from constructs import Construct, IConstruct
 from claim_check.settings import memory_for_payloads
 from claim_check.spec.limits import MIB
 from claim_check_cdk.base.findings import report
-from claim_check_cdk.base.templates import Resource
+from claim_check_cdk.base.records import Record, record
 from claim_check_cdk.base.tokens import known, known_seconds
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
+from claim_check_cdk.functions.function_options import LAMBDA_DEFAULT_SECONDS
 from claim_check_cdk.functions.versions import renew_version_on_replacement
 from claim_check_cdk.policies.statements import covers, listed
-from claim_check_cdk.rules.findings import Finding, check_resource
-from claim_check_cdk.rules.functions import LAMBDA_DEFAULT_SECONDS
 from claim_check_cdk.stores.exclusive import use_alone
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
-_ALLOW: Final = "Allow"
+ALLOW: Final = "Allow"
 
 _PRIORITY: Final = AspectPriority.READONLY - 1
 """The aspect's priority. It runs after aspects that may grant permissions, and before read-only aspects."""
@@ -126,31 +125,27 @@ def allow_loop_if_granted(function: lambda_.IFunction, queue: sqs.IQueue) -> Non
     """
     resource = function.node.default_child
     if isinstance(resource, lambda_.CfnFunction):
-        aspect = _AllowLoop(function, queue)
+        aspect = AllowLoop(function, queue)
         Aspects.of(resource).add(aspect, priority=_PRIORITY)
-        check_resource(function, aspect.announce)
+        record(function, aspect)
 
 
 @jsii.implements(IAspect)
-class _AllowLoop:
+class AllowLoop(Record):
+    """The aspect that turns off a function's loop detection. ``has_allowed`` says whether it did."""
+
     def __init__(self, function: lambda_.IFunction, queue: sqs.IQueue) -> None:
-        self._function = function
+        self.function = function
         self._queue = queue
-        self._has_allowed = False
+        self.has_allowed = False
 
     def visit(self, node: IConstruct) -> None:
         if isinstance(node, lambda_.CfnFunction) and node.recursive_loop is None and self._may_send():
-            node.recursive_loop = _ALLOW
-            self._has_allowed = True
-
-    def announce(self, resource: Resource) -> Iterator[Finding]:
-        if self._has_allowed and resource.raw("RecursiveLoop") == _ALLOW:
-            reason = "the function may publish to its own queue, so Lambda won't stop it, even if the loop never ends"
-            fix = "none if that's intended; to stop it after about 16 rounds, set its recursive_loop to TERMINATE"
-            yield Finding("recursive-loop", resource, f"RecursiveLoop = {_ALLOW}", reason, fix)
+            node.recursive_loop = ALLOW
+            self.has_allowed = True
 
     def _may_send(self) -> bool:
-        role = self._function.role
+        role = self.function.role
         constructs = [] if role is None else role.node.find_all()
         # The CDK moves statements from a full policy into managed policies.
         policies = [policy for policy in constructs if isinstance(policy, iam.Policy | iam.ManagedPolicy)]

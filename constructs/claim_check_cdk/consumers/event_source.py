@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from typing import Any, Final, cast
 
 from aws_cdk import aws_lambda as lambda_
@@ -13,11 +13,12 @@ from aws_cdk.aws_lambda_event_sources import SqsEventSourceProps
 from constructs import Construct
 
 from claim_check_cdk.base.acknowledgements import acknowledge
+from claim_check_cdk.base.records import FinalStep, OwnResource, Record, record
 from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.base.shared import reference_to
-from claim_check_cdk.base.validation import Mistakes, is_imported, validate_at_synth
+from claim_check_cdk.base.templates import Templates
+from claim_check_cdk.base.validation import Mistakes, is_imported, refuse_at_synth
 from claim_check_cdk.routes.route_order import deploy_before_routes
-from claim_check_cdk.rules.refusals import check_aws_accepts
 
 _OWN_OPTIONS: Final = {
     "batch_size": "pass batch_size to the construct",
@@ -68,10 +69,11 @@ def add_event_source(
         reason = "SQS invokes it synchronously: what fails stays in the queue, or goes to its dead-letter queue."
         acknowledge(cfn_function, "Serverless-LambdaDLQ", reason=reason)
     if options.get("provisioned_poller_config"):
-        check_aws_accepts(mapping)
+        record(mapping, OwnResource(mapping))
     deploy_before_routes(scope, cfn_function, mapping)
     if options.get("enabled") is not False:
-        validate_at_synth(scope, lambda: other_mappings(mapping, queue))
+        record(scope, FinalStep(find_mappings))
+        refuse_at_synth(scope, lambda: other_mappings(mapping, queue))
     return mapping
 
 
@@ -94,17 +96,29 @@ def move_to_alias(
     cast("lambda_.CfnEventSourceMapping", mapping.node.default_child).function_name = alias.function_name
 
 
+@dataclass(frozen=True)
+class Worker(Record):
+    """A service that reads a pipeline's queue. ``may_share`` says whether a function may do so too."""
+
+    pipeline: Construct
+    service: Construct
+    queue: sqs.IQueue
+    may_share: Callable[[], bool]
+
+
+def find_mappings(templates: Templates) -> None:
+    """Search the whole app for event source mappings, once for all calls of `other_mappings`."""
+    found = [one for one in templates.stage.node.root.node.find_all() if isinstance(one, lambda_.CfnEventSourceMapping)]
+    Registry.of(templates.stage).mappings = [(one.event_source_arn, one) for one in found]
+
+
 def other_mappings(reader: Construct, queue: sqs.IQueue) -> list[str]:
     """Describe each enabled event source mapping in the app that competes with ``reader`` for a queue's messages."""
-    registry = Registry.of(reader)
-    if registry.mappings is None:
-        found = [one for one in reader.node.root.node.find_all() if isinstance(one, lambda_.CfnEventSourceMapping)]
-        registry.mappings = [(one.event_source_arn, one) for one in found]
     reference = reference_to(queue)
     return [
         f"'{other.node.path}' also receives messages from '{queue.node.path}', and each message goes to only one "
         f"consumer. Fix: {_fix_for(other, reader)}."
-        for arn, other in registry.mappings
+        for arn, other in Registry.of(reader).mappings
         if arn == reference.arn
         and reference.matches(replace(reference, stack=other.stack))  # Aws.ACCOUNT_ID can differ between stacks.
         and other.enabled in {None, True}

@@ -12,6 +12,7 @@ from aws_cdk import aws_applicationautoscaling as autoscaling
 from aws_cdk import aws_cloudwatch as cloudwatch
 from aws_cdk import aws_cloudwatch_actions as actions
 from aws_cdk import aws_ecs as ecs
+from aws_cdk import aws_iam as iam
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
@@ -23,16 +24,16 @@ from claim_check.spec.limits import (
     WORKER_VISIBILITY_SECONDS,
 )
 from claim_check_cdk.base.acknowledgements import acknowledge
-from claim_check_cdk.base.findings import report, report_at_synth
+from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.records import FinalStep, apply_rules, record
 from claim_check_cdk.base.tokens import is_token, known_bytes, known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe
-from claim_check_cdk.consumers.event_source import other_mappings
+from claim_check_cdk.consumers.event_source import Worker, find_mappings
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer, check_handler_name
 from claim_check_cdk.functions.claim_check_function import is_for_emulator, make_log_group
 from claim_check_cdk.functions.sizing import ConsumerSize, fix_for_size, ways_to_need_less
 from claim_check_cdk.monitoring.alarm_set import MESSAGES_VISIBLE, PERIOD_SECONDS, queue_metrics
 from claim_check_cdk.routes.route_order import deploy_before_routes
-from claim_check_cdk.rules.parts import check_policies_at_synth
 from claim_check_cdk.stores.exclusive import consume_alone
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
@@ -226,7 +227,8 @@ class FargateWorker:
         )
         reason = "The variables of the worker are names and limits. It reads a password from Secrets Manager itself."
         acknowledge(self._cfn_task, "AwsSolutions-ECS2", reason=reason)
-        check_policies_at_synth(self._task.task_role)
+        if isinstance(role := self._task.task_role.grant_principal, iam.Role):
+            apply_rules("role", role)
         self._size_storage()
         if self._cfn_service.availability_zone_rebalancing is None:  # By default, ECS stops busy tasks to move them.
             self._cfn_service.availability_zone_rebalancing = "DISABLED"
@@ -242,12 +244,11 @@ class FargateWorker:
         deploy_before_routes(self._consumer.scope, self._task.task_role, self._cfn_service)
         return container
 
-    def check_is_only_reader(self, *, unless: Callable[[], bool]) -> None:
-        """Report at synthesis the event source mappings that compete with the worker."""
-        queue = self._consumer.queue.queue
-        report_at_synth(
-            self._consumer.scope, "second-consumer", lambda: () if unless() else other_mappings(self._service, queue)
-        )
+    def record_as_reader(self, *, may_share: Callable[[], bool]) -> None:
+        """Record that no event source mapping may compete with the worker, unless the callback returns True."""
+        pipeline = self._consumer.scope
+        record(pipeline, FinalStep(find_mappings))
+        record(pipeline, Worker(pipeline, self._service, self._consumer.queue.queue, may_share))
 
     def _command(self) -> list[str]:
         command = ["--handler", self._handler, "--health-file", HEALTH_FILE, "--grace", str(self._grace)]

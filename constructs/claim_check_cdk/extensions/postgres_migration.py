@@ -17,7 +17,7 @@ from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.functions.function_options import FunctionProps
-from claim_check_cdk.rules.vpc_endpoints import endpoints_of
+from claim_check_cdk.stores.networks import endpoints_of
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
 MIGRATION_HANDLER: Final = "claim_check.handlers.migration"

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final, Unpack, cast
 
 from aws_cdk import Duration, RemovalPolicy, Stack
@@ -27,8 +27,7 @@ from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, TTL
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import HOUR, format_seconds
-from claim_check_cdk.base.findings import report_at_synth
-from claim_check_cdk.base.registry import Registry, is_same_resource
+from claim_check_cdk.base.records import OwnResource, Record, record
 from claim_check_cdk.base.tokens import known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported
 from claim_check_cdk.consumers.consumer_function import set_environment
@@ -41,9 +40,7 @@ from claim_check_cdk.policies.grants import grant_key
 from claim_check_cdk.queues.message_queue import MessageQueue
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.retention_plan import RetentionPlan
-from claim_check_cdk.routes.bucket_events import BucketEvents
-from claim_check_cdk.rules.keys import check_key_is_retained
-from claim_check_cdk.stores.exclusive import check_default_name
+from claim_check_cdk.stores.exclusive import DefaultConsumerName
 from claim_check_cdk.stores.tables import DomainTable, grant_actions
 
 _MAX_DELAYS: Final = 60 * HOUR
@@ -175,7 +172,7 @@ class WebhookDelivery(Construct):
         )
         reason = "Receivers must know a new secret before the old one is removed, so it is rotated by hand."
         acknowledge(self.secret, "AwsSolutions-SMG4", reason=reason)
-        check_key_is_retained(self.secret)
+        record(self.secret, OwnResource(self.secret))
         self.pipeline = ClaimCheckPipeline(
             self,
             "Pipeline",
@@ -188,7 +185,7 @@ class WebhookDelivery(Construct):
             **_pipeline_options(construct_id, props),
         )
         if not props.get("consumer_name"):
-            check_default_name(self, construct_id, self.pipeline.inbox.table)
+            record(self, DefaultConsumerName(self, construct_id, self.pipeline.inbox.table, lambda: True))
         function = self.pipeline.function
         before_send = ProducerSettings.variable("before_send_seconds")
         settings = WebhookSettings.to_environment(
@@ -207,7 +204,7 @@ class WebhookDelivery(Construct):
         self.pipeline.bucket.grant_read(function, event_types=event_types, tenants=tenants)
         self.pipeline.grant_publish(function, event_types=event_types, tenants=tenants)
         self.pipeline.bucket.retain_for(self)  # payload links are used after their events are completed
-        report_at_synth(self, "webhook-bucket", self._unlinkable_buckets)
+        record(self, WebhookPipeline(self, self.pipeline))
 
     def retention_plan(self, terms: RetentionTerms | None = None) -> RetentionPlan:
         """Calculate how long payloads must be kept for the messages in the webhook delivery queue."""
@@ -224,17 +221,13 @@ class WebhookDelivery(Construct):
         iam.Grant.add_to_principal(grantee=function, actions=actions, resource_arns=[self.secret.secret_arn])
         grant_key(function, key, "kms:Decrypt")
 
-    def _unlinkable_buckets(self) -> Iterator[str]:
-        receivers = Registry.of(self).receivers.of(self.pipeline.queue.queue)
-        buckets = [bucket for receiver in receivers for bucket in receiver.buckets]
-        buckets += [route.bucket for route in self.pipeline.node.children if isinstance(route, BucketEvents)]
-        for bucket in buckets:
-            if not is_same_resource(bucket, self.pipeline.bucket.bucket):
-                yield (
-                    f"Events whose payloads are in '{bucket.node.path}' are dead-lettered, because a webhook can link "
-                    "only to a payload in its pipeline's own bucket. Fix: receive those events in another pipeline, "
-                    "and have its handler publish their payloads to this one through an Outbox."
-                )
+
+@dataclass(frozen=True)
+class WebhookPipeline(Record):
+    """The pipeline whose events a `WebhookDelivery` sends to endpoints."""
+
+    delivery: Construct
+    pipeline: ClaimCheckPipeline
 
 
 def _check_delays(mistakes: Mistakes, delays: Sequence[int]) -> None:

@@ -31,6 +31,8 @@ _DESTINATIONS: Final = {
 }
 """The destination for each kind of target other than a queue, keyed by an attribute that identifies the kind."""
 
+LAMBDA_DEFAULT_SECONDS: Final = 3
+
 
 class FunctionProps(TypedDict, total=False):
     """The options of every construct that creates a Lambda function."""

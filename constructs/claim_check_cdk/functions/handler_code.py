@@ -7,13 +7,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from claim_check.spec.function_names import module_and_function
+from claim_check.settings import ConsumerSettings, IngestSettings
+from claim_check.spec.function_names import module_and_function, names_a_function
+from claim_check_cdk.base.templates import parse_json
 from claim_check_cdk.base.validation import Mistakes
-from claim_check_cdk.packaging.bundling import has_function
+from claim_check_cdk.packaging.bundling import RUNTIME_PACKAGE, has_function
 from claim_check_cdk.packaging.code_folders import how_to_find, importable_names, is_root, named
 from claim_check_cdk.packaging.lambda_runtime import BOTO3
 from claim_check_cdk.packaging.requirements import requirements_of
-from claim_check_cdk.rules.imports import modules_loaded
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,3 +87,19 @@ def _shadowing_names(folder: Path, *, as_root: bool) -> list[str]:
     has_own_boto3 = as_root and any(folder.glob("*.dist-info"))
     reserved = sys.stdlib_module_names if has_own_boto3 else sys.stdlib_module_names | BOTO3
     return sorted(reserved & (importable_names(folder) if as_root else {named(folder).name}))
+
+
+def modules_loaded(entry_point: str, variables: Mapping[str, object]) -> list[str]:
+    """Return the user's modules that a function loads by name, given its entry point and environment variables."""
+    foreign = parse_json(variables.get(ConsumerSettings.variable("foreign")))
+    references = {
+        f"{RUNTIME_PACKAGE}.handlers.consumer": [
+            variables.get(ConsumerSettings.variable("handler")),
+            foreign.get("decode") if isinstance(foreign, dict) else None,
+        ],
+        f"{RUNTIME_PACKAGE}.handlers.ingester": [
+            variables.get(IngestSettings.variable(field)) for field in ("apply_put", "apply_delete")
+        ],
+    }.get(entry_point, [entry_point])
+    modules = [module_and_function(name)[0] for name in references if isinstance(name, str) and names_a_function(name)]
+    return [module for module in modules if module.partition(".")[0] != RUNTIME_PACKAGE]

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
 from claim_check_cdk.base.arguments import checks_arguments
-from claim_check_cdk.base.templates import Templates
+from claim_check_cdk.base.records import record
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.functions.claim_check_function import build_asset, is_for_emulator
 from claim_check_cdk.functions.function_options import is_supported_python
-from claim_check_cdk.rules.asset_platform import check_platform
-from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.functions.function_records import Layer
 
 
 @checks_arguments()
@@ -70,12 +67,5 @@ def add_library_layer(scope: Construct, function: lambda_.Function, *, postgres:
     )
     function.add_layers(layer)
     function.invalidate_version_based_on(asset.digest)  # without a feature flag, the CDK ignores a layer's content
-
-    def check(templates: Templates) -> Iterator[Finding]:
-        resource = templates.resource_of(function)
-        final_layer = templates.resource_of(layer)
-        if resource and final_layer and final_layer.reference() in (resource.raw("Layers") or []):
-            yield from check_platform(resource, function, asset.path / "python", set_in="the function's constructor")
-
     if not is_for_emulator(scope):
-        check_final_template(function, check)
+        record(function, Layer(function, layer, asset.path / "python"))

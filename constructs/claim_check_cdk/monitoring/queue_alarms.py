@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
-from functools import partial
+from dataclasses import dataclass, replace
 from typing import Final, cast
 
 from aws_cdk import Stack, Token
@@ -16,6 +15,7 @@ from constructs import IConstruct
 from claim_check.metrics import Metric
 from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
 from claim_check_cdk.base.durations import HOUR, format_seconds
+from claim_check_cdk.base.records import Record, record
 from claim_check_cdk.base.tokens import differ
 from claim_check_cdk.monitoring.alarm_set import (
     HOURLY_GAP,
@@ -27,8 +27,6 @@ from claim_check_cdk.monitoring.alarm_set import (
     Rule,
     queue_metrics,
 )
-from claim_check_cdk.rules.findings import check_final_template
-from claim_check_cdk.rules.queues import check_age_alarm
 
 _RETRY_WINDOW: Final = 30
 """The evaluation window for failing messages, in minutes. They're retried at least every 15 minutes (`Backoff.cap`)."""
@@ -92,6 +90,15 @@ _LOST_BY_RULE: Final = Rule(
 _LOST_BY_TOPIC: Final = replace(_LOST_BY_RULE, metric="NumberOfNotificationsFailedToRedriveToDlq")
 
 
+@dataclass(frozen=True)
+class AgeAlarm(Record):
+    """An alarm that triggers when a queue's oldest message is ``threshold`` seconds old."""
+
+    alarm: IConstruct
+    queue: sqs.IQueue
+    threshold: int
+
+
 def watch_queue(
     alarms: AlarmSet, scope: IConstruct, queue: sqs.IQueue | None, age: int, blocking_retention: int | None
 ) -> None:
@@ -120,7 +127,7 @@ def watch_queue(
     if queue is not None:
         alarms.add({"ConsumerStopped": _CONSUMER_STOPPED}, queue_metrics(queue))
         alarm = alarms.alarms["WorkAge" if blocking_retention is None else "HalfOfRetention"]
-        check_final_template(alarm, partial(check_age_alarm, queue, alarm, oldest))
+        record(alarm, AgeAlarm(alarm, queue, oldest))
 
 
 def _any_reached(limits: Mapping[str, int], of_queue: Metrics | None, what_to_do: str) -> Rule:

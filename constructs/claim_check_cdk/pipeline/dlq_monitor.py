@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
-from functools import partial
+from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Final, Unpack
 
 from aws_cdk import Duration, Stack
@@ -25,10 +24,10 @@ from claim_check.spec.object_keys import ARCHIVE_PREFIX, ARCHIVE_PREFIXES
 from claim_check.spec.tables import OPEN_INDEX
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, HOUR, format_seconds, seconds_or
-from claim_check_cdk.base.findings import report, report_at_synth
-from claim_check_cdk.base.registry import Registry, is_known_same_resource, is_same_resource
-from claim_check_cdk.base.templates import Resource
-from claim_check_cdk.base.tokens import differ, is_token, known
+from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.records import Record, record
+from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.tokens import differ, known
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported
 from claim_check_cdk.buckets.bucket_policies import grant_objects, grant_read_encryption, refuse_unconditional_writes
 from claim_check_cdk.buckets.buckets import make_bucket
@@ -45,15 +44,12 @@ from claim_check_cdk.monitoring.alarm_set import (
     unique_service_name,
 )
 from claim_check_cdk.parts import PipelineInbox, PipelineQueue
-from claim_check_cdk.pipeline.mismatches import warn_of_missing_key
+from claim_check_cdk.pipeline.receivers import PayloadHolder
 from claim_check_cdk.policies.grants import grant_key
-from claim_check_cdk.queues.retained_for_queues import retention_of
 from claim_check_cdk.retention_plan import ARCHIVE_ROUNDING_SECONDS, RetentionPlan
 from claim_check_cdk.routes.event_rule import ScheduledFunction
-from claim_check_cdk.rules.buckets import check_archive, check_public_access
-from claim_check_cdk.rules.findings import Finding, check_resource
 from claim_check_cdk.stores.exclusive import consume_alone
-from claim_check_cdk.stores.postgres_store import PostgresStore, store_of
+from claim_check_cdk.stores.postgres_store import store_of
 from claim_check_cdk.stores.tables import grant_actions
 
 DEAD_LETTERS_HANDLER: Final = "claim_check.handlers.dead_letters"
@@ -65,7 +61,7 @@ _PERIODS: Final = 2
 """The number of evaluation periods for the alarms on sampled metrics. Each period covers at least one run."""
 
 _DEFAULT_MARGIN_DIVISOR: Final = 7
-_RUNS_IN_MARGIN: Final = 4
+RUNS_IN_MARGIN: Final = 4
 _DAYS_TO_REDRIVE: Final = 3
 _ARCHIVED: Final = f"{ARCHIVE_PREFIX}*"
 _ONE_EACH: Final = "use one DlqMonitor per DLQ, and give each queue its own DLQ"
@@ -171,12 +167,12 @@ class DlqMonitor(Construct):
         dlq = queue.dead_letter_queue
         retention = queue.retention_plan().dlq
         margin = seconds_or(archive.margin if archive else None, retention // _DEFAULT_MARGIN_DIVISOR)
-        times = _MonitorTimes(seconds_or(every, HOUR), retention, margin)
+        times = MonitorTimes(seconds_or(every, HOUR), retention, margin)
         mistakes = Mistakes(describe(self))
         _check_arguments(mistakes, times, has_dlq=bool(dlq), has_inbox=bool(inbox), has_archive=bool(archive))
         if dlq is not None:
             consume_alone(self, dlq, fix=_KEEP_MONITOR if archive_days(consumer_props_of(self, queue)) else _ONE_EACH)
-        report_at_synth(self, "monitored-consumer", partial(_mismatches, queue, consumer_name, inbox))
+        record(self, MonitoredConsumer(self, queue, consumer_name, inbox))
 
         self.service = self._service_name(queue.queue, consumer_name)
         self._key = encryption_key
@@ -185,8 +181,8 @@ class DlqMonitor(Construct):
         if archive is not None and dlq is not None:
             self.archive_after = Duration.seconds(times.retention - times.margin)
             self.archive_bucket = self._make_archive(archive, queue, dlq)
-            warn_of_missing_key(self, self.archive_bucket, queues=[queue])
-            report_at_synth(self, "archive-imported-dlq", partial(_early_expiry, queue, dlq, times))
+            record(self, PayloadHolder(self, self.archive_bucket, [queue]))
+            record(self, ArchivedQueue(self, queue, dlq, times))
         sampler = ScheduledFunction(
             Construct(self, "Sampler"),
             handler=DEAD_LETTERS_HANDLER,
@@ -264,7 +260,7 @@ class DlqMonitor(Construct):
         )
 
     def _make_alarms(
-        self, queue: PipelineQueue, inbox: PipelineInbox | None, times: _MonitorTimes, topic: sns.ITopic | None
+        self, queue: PipelineQueue, inbox: PipelineInbox | None, times: MonitorTimes, topic: sns.ITopic | None
     ) -> Mapping[str, cloudwatch.Alarm]:
         dlq = queue.dead_letter_queue
         alarms = AlarmSet(Construct(self, "Alarms"), service=self.service, topic=topic)
@@ -313,14 +309,14 @@ class DlqMonitor(Construct):
         if self._would_be_circular(bucket, dlq):
             name = known(getattr(dlq.node.default_child, "queue_name", None))
         if name is None:
-            check_resource(bucket, partial(_check_shared_archive, dlq, keep))
+            record(bucket, ArchiveBucket(bucket, dlq, keep, None))
             return
         # Limit the rules to this DLQ's prefix, because other archives in the same bucket have their own rules.
         prefixes = {prefix: f"{prefix}{name}/" for prefix in ARCHIVE_PREFIXES}
         for prefix, own_prefix in prefixes.items():
             rule_id = f"expire-{prefix.removesuffix('/')}-{self.node.addr[-8:]}"
             bucket.add_lifecycle_rule(id=rule_id, prefix=own_prefix, expiration=keep)
-        check_resource(bucket, partial(_check_archive, list(prefixes.values()), keep))
+        record(bucket, ArchiveBucket(bucket, dlq, keep, list(prefixes.values())))
 
     def _would_be_circular(self, bucket: s3.Bucket, dlq: sqs.IQueue) -> bool:
         """Return whether the bucket can't refer to the DLQ, because the DLQ's stack refers to it for this monitor."""
@@ -330,7 +326,7 @@ class DlqMonitor(Construct):
 
 
 @dataclass(frozen=True, slots=True)
-class _MonitorTimes:
+class MonitorTimes:
     """The time between runs, the DLQ's retention, and the archive's margin, in seconds."""
 
     interval: int
@@ -338,15 +334,45 @@ class _MonitorTimes:
     margin: int
 
 
+@dataclass(frozen=True)
+class MonitoredConsumer(Record):
+    """What a monitor was told about the consumer of its queue."""
+
+    monitor: Construct
+    queue: PipelineQueue
+    consumer_name: str
+    inbox: PipelineInbox | None
+
+
+@dataclass(frozen=True)
+class ArchivedQueue(Record):
+    """A queue whose dead letters a monitor archives."""
+
+    monitor: Construct
+    queue: PipelineQueue
+    dlq: sqs.IQueue
+    times: MonitorTimes
+
+
+@dataclass(frozen=True)
+class ArchiveBucket(Record):
+    """The bucket of an archive. ``prefixes`` is None if the monitor couldn't add lifecycle rules for its own."""
+
+    bucket: s3.IBucket
+    dlq: sqs.IQueue
+    keep: Duration
+    prefixes: list[str] | None
+
+
 def _check_arguments(
-    mistakes: Mistakes, times: _MonitorTimes, *, has_dlq: bool, has_inbox: bool, has_archive: bool
+    mistakes: Mistakes, times: MonitorTimes, *, has_dlq: bool, has_inbox: bool, has_archive: bool
 ) -> None:
     mistakes.require_range("every", times.interval, low=HOUR / 4, high=DAY / 2, unit="s", fix="leave it out")
     if has_archive and not has_dlq:
         mistakes.add("archive", "given", "needs a dead-letter queue", "leave it out")
-    elif has_archive and not _RUNS_IN_MARGIN * times.interval <= times.margin < times.retention:
+    elif has_archive and not RUNS_IN_MARGIN * times.interval <= times.margin < times.retention:
         limit = (
-            f"must be long enough for {_RUNS_IN_MARGIN} runs, one every {format_seconds(times.interval)}, and shorter "
+            f"must be long enough for {RUNS_IN_MARGIN} runs, one every {format_seconds(times.interval)}, and shorter "
             f"than the DLQ's retention of {format_seconds(times.retention)}"
         )
         fix = "leave it out, lengthen the DLQ's retention, or run more often"
@@ -354,59 +380,6 @@ def _check_arguments(
     if not has_dlq and not has_inbox:
         mistakes.add("inbox", None, "is required, because the queue has no DLQ to sample", "pass the inbox")
     mistakes.raise_all()
-
-
-def _early_expiry(queue: PipelineQueue, dlq: sqs.IQueue, times: _MonitorTimes) -> Iterator[str]:
-    """Yield a warning if an imported DLQ can meet its queue's requirement, and still delete unarchived messages."""
-    archive_after = times.retention - times.margin
-    needed = archive_after + _RUNS_IN_MARGIN * times.interval
-    least = getattr(queue, "_least_dead_letter_seconds", times.retention)
-    least_of_wrapped = getattr(queue.queue.node.scope, "_least_dead_letter_seconds", 0)
-    if not is_imported(dlq) or max(least, least_of_wrapped) >= needed:
-        return
-    created = [one for one in dlq.node.root.node.find_all() if isinstance(one, sqs.Queue)]
-    if not any((retention_of(one) or 0) >= needed and is_known_same_resource(one, dlq) for one in created):
-        yield (
-            f"'{dlq.node.path}' is imported, so the monitor assumes that it keeps messages for "
-            f"{format_seconds(times.retention)}, and archives them after {format_seconds(archive_after)}. If it "
-            "deletes them sooner, they're never archived. Fix: look up its retention period, and pass it as a fixed "
-            "dead_letter_retention to the pipeline, ingest, or MessageQueue that uses it."
-        )
-
-
-def _mismatches(queue: PipelineQueue, consumer_name: str, inbox: PipelineInbox | None) -> Iterator[str]:
-    """Describe how the monitor's consumer name, DLQ, and inbox differ from those of the queue's consumer."""
-    for receiver in Registry.of(queue.queue).receivers.of(queue.queue):
-        if receiver.consumer_name != consumer_name and not is_token(receiver.consumer_name + consumer_name):
-            yield (
-                f"consumer_name is {consumer_name!r}, but '{receiver.path}' reads this queue as "
-                f"{receiver.consumer_name!r}, so the monitor finds none of its events in the inbox. Fix: pass "
-                "consumer_name=pipeline.consumer_name."
-            )
-        used = receiver.dead_letter_queue
-        watched = queue.dead_letter_queue
-        if used and watched and not is_same_resource(used, watched, lookups=True):
-            yield (
-                f"The monitor watches '{watched.node.path}', but '{receiver.path}' sends its dead letters to "
-                f"'{used.node.path}'. Fix: pass queue=pipeline.queue."
-            )
-    for consumer in Registry.of(queue.queue).consumers.of(queue.queue):
-        its_inbox = getattr(consumer, "inbox", None)
-        if inbox and its_inbox and _are_different_inboxes(its_inbox, inbox):
-            yield (
-                f"'{consumer.node.path}' reads this queue with a different inbox, so the monitor finds none of its "
-                "events. Fix: pass inbox=pipeline.inbox."
-            )
-
-
-def _are_different_inboxes(first: PipelineInbox, second: PipelineInbox) -> bool:
-    """Return whether two inboxes are known to differ. Database addresses and tokens can't show that."""
-    tables = [table for table in (first.table, second.table) if not isinstance(table, PostgresStore)]
-    if len(tables) <= 1:
-        return bool(tables)  # One is in DynamoDB, and the other in PostgreSQL.
-    are_created = not any(map(is_imported, tables))
-    are_named = not any(is_token(table.table_name) for table in tables)
-    return (are_created or are_named) and not is_same_resource(*tables)
 
 
 def _stacks_around(construct: IConstruct) -> set[Stack]:
@@ -477,7 +450,7 @@ def _inbox_alarms(period: int, plan: RetentionPlan, *, has_dlq: bool) -> dict[st
     return rules
 
 
-def _archive_alarm(period: int, times: _MonitorTimes, logs: str) -> dict[str, Rule]:
+def _archive_alarm(period: int, times: MonitorTimes, logs: str) -> dict[str, Rule]:
     """Return the rule for a message that still can't be archived a run after it was due, or that's late for any reason.
 
     Each run emits both metrics, even if they're zero.
@@ -520,21 +493,3 @@ def _running_alarm(period: int, retention: int, logs: str) -> dict[str, Rule]:
             f"archived or not. Run {logs}. If the log is empty, enable the function's schedule.",
         )
     }
-
-
-def _check_archive(prefixes: list[str], keep: Duration, bucket: Resource) -> Iterator[Finding]:
-    yield from check_public_access(bucket)
-    for prefix in bucket.template.flatten(bucket.template.stack.resolve(prefixes)):
-        yield from check_archive(bucket, prefix=prefix, days=int(keep.to_days()))
-
-
-def _check_shared_archive(dlq: sqs.IQueue, keep: Duration, bucket: Resource) -> Iterator[Finding]:
-    """Check a bucket to which the monitor can't add lifecycle rules."""
-    fix = (
-        "give all of this bucket's archives the longest keep among them, and add a lifecycle rule that expires "
-        f"{ARCHIVE_PREFIX} after that time. That rule deletes everything under the prefix, so if other data is there, "
-        "use another bucket. The monitor can't add its own rule for "
-        f"'{dlq.node.path}', because the two stacks would depend on each other"
-    )
-    for finding in _check_archive([ARCHIVE_PREFIX], keep, bucket):
-        yield replace(finding, fix=fix) if finding.rule == "archive-retention" else finding

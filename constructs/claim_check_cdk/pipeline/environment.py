@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final
+from typing import Any, Final
 
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
@@ -13,13 +13,13 @@ from constructs import Construct
 from claim_check.settings import ConsumerSettings, InlineMode, ProducerSettings, WireFormat
 from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES
 from claim_check.spec.state_settings import StateSettings
+from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.tokens import known_bytes, known_seconds, number_text
 from claim_check_cdk.monitoring.alarm_set import service_name
-from claim_check_cdk.pipeline.mismatches import Receiver
 from claim_check_cdk.pipeline.props import accepted_versions
+from claim_check_cdk.pipeline.receivers import Receiver
 from claim_check_cdk.pipeline.resources import Resources
 from claim_check_cdk.policies.payload_role import PayloadRole
-from claim_check_cdk.queues.queue_arguments import group_settings
 from claim_check_cdk.routes.subscription import Topic, destination_of, message_bytes_of
 
 WEBHOOK_HANDLER: Final = "claim_check.aws.webhooks:deliver"
@@ -53,7 +53,7 @@ class Environment:
         inline_limit = known_bytes(props.get("inline_limit"))
         return ProducerSettings.to_environment(
             **settings,
-            **group_settings(queue),
+            **_group_settings(queue),
             max_message_bytes=largest,
             inline=self._inline_mode(to_topic=topic is not None),
             inline_limit_bytes=min(DEFAULT_INLINE_LIMIT_BYTES if inline_limit is None else inline_limit, largest),
@@ -88,7 +88,7 @@ class Environment:
             max_receive_count=number_text(redrive.max_receive_count) if redrive else None,
         )
         for_send_command = ProducerSettings.to_environment(
-            max_message_bytes=queue.max_message_bytes, **group_settings(queue)
+            max_message_bytes=queue.max_message_bytes, **_group_settings(queue)
         )
         return consumer | more | for_send_command
 
@@ -126,3 +126,24 @@ class Environment:
             "max_payload_bytes": self.resources.consumer.size.sizing.max_payload,
             "compression": self.resources.props.get("compression"),
         }
+
+
+def _group_settings(part: Any) -> dict[str, bool]:
+    """Return the producer settings for the message groups of a queue construct. Default values are omitted.
+
+    If the construct wraps another's queue, it doesn't adopt that one's setting, which would regroup deployed events.
+    """
+    owner = part.queue.node.scope
+    if getattr(part, "_has_default_groups", False) and not _has_tenant_groups(owner):
+        report(
+            part,
+            "ignored-setting",
+            f"tenant_groups = False of '{owner.node.path}' has no effect here, so different tenants' events aren't "
+            "kept in order. Fix: pass the same fifo here. If the queue is deployed, change this only while the "
+            "queue and any outbox are empty, because new events get different message groups.",
+        )
+    return {} if _has_tenant_groups(part) else {"tenant_groups": False}
+
+
+def _has_tenant_groups(part: object) -> bool:
+    return getattr(getattr(part, "fifo", None), "tenant_groups", True)

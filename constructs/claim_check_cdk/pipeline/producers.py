@@ -11,7 +11,7 @@ from constructs import Construct
 
 from claim_check.settings import ProducerSettings
 from claim_check_cdk.consumers.consumer_function import reserve_function, set_environment
-from claim_check_cdk.functions.claim_check_function import check_settings_at_synth
+from claim_check_cdk.functions.function_records import record_function
 from claim_check_cdk.monitoring.pipeline_alarms import PipelineAlarms, add_publisher_alarms
 from claim_check_cdk.routes.subscription import Topic
 from claim_check_cdk.stores.handler_grants import HandlerGrants
@@ -44,7 +44,7 @@ class Producers:
             reserve_function(self.pipeline, function, fix=fix)
             add_publisher_alarms(self.alarms, variables[service])
         set_environment(self.pipeline, function, variables, kind="producer")
-        check_settings_at_synth(function, ProducerSettings, is_configured=True)
+        record_function(function, ProducerSettings, is_configured=True)
         self.added.append((function, topic))
 
     def may_bypass_topic(self, grantee: iam.IGrantable) -> bool:

@@ -8,14 +8,15 @@ from aws_cdk import Duration
 from constructs import Construct
 
 from claim_check_cdk.base.durations import DAY
+from claim_check_cdk.base.records import record
 from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.buckets.existing_bucket import ExistingPayloadBucket
 from claim_check_cdk.buckets.payload_bucket import PayloadBucket
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.monitoring.pipeline_alarms import NoAlarms, PipelineAlarms
 from claim_check_cdk.parts import PipelineBucket, PipelineInbox, PipelineQueue
-from claim_check_cdk.pipeline.mismatches import warn_of_missing_key
 from claim_check_cdk.pipeline.props import PipelineProps
+from claim_check_cdk.pipeline.receivers import PayloadHolder
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.stores.inbox_table import inbox_for
 
@@ -39,7 +40,7 @@ def make_resources(consumer: QueueConsumer, props: PipelineProps, service: str, 
     Registry.of(pipeline).queue_services[consumer.queue.queue.node.path] = service
     bucket = _make_bucket(pipeline, props)
     if props.get("encryption_key") is not None and isinstance(bucket, PayloadBucket):
-        warn_of_missing_key(bucket, bucket.bucket)
+        record(bucket, PayloadHolder(bucket, bucket.bucket))
     given = props.get("store") or props.get("inbox")
     inbox = given if isinstance(given, PipelineInbox) else inbox_for(pipeline, given, props.get("encryption_key"))
     alarms = _make_alarms(consumer, service, terms)

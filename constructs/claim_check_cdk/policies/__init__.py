@@ -1,1 +1,1 @@
-"""Resource policies for AWS services and other accounts, and IAM's size limits. Other grants are with the resource."""
+"""Grants and resource policies for AWS services and other accounts. Other grants are with the resource."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import cast
+from typing import Final, cast
 
 from aws_cdk import IResource, Stack
 from aws_cdk import aws_iam as iam
@@ -13,10 +13,15 @@ from constructs import Dependable
 
 from claim_check_cdk.base.acknowledgements import acknowledge_arn, owner_of_policies
 from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.records import apply_rules
 from claim_check_cdk.base.tokens import known, with_placeholders
 from claim_check_cdk.base.validation import is_imported
-from claim_check_cdk.rules.parts import apply_rules
-from claim_check_cdk.rules.services import AWS_MANAGED_KEYS
+
+AWS_MANAGED_KEYS: Final = "alias/aws/"
+"""The alias prefix of AWS managed keys. Their policies can't be changed, and don't allow other services."""
+
+SENDING_KEY_ACTIONS: Final = ("kms:Decrypt", "kms:GenerateDataKey")
+"""The KMS actions needed to send to an encrypted queue or topic."""
 
 
 def is_foreign(grantee: iam.IGrantable, resource: IResource) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from typing import Final, cast
 
 from aws_cdk import Stack
@@ -10,11 +10,10 @@ from aws_cdk import aws_iam as iam
 from constructs import Construct
 
 from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.records import FinalStep, Record, record
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import at_synth, is_token
 from claim_check_cdk.policies.grants import needs_resource_policy
-from claim_check_cdk.rules.findings import Finding, check_final_template
-from claim_check_cdk.rules.permissions import check_trusts_its_users
 
 _TRUSTED_ARNS: Final = "AssumeRolePolicyDocument.Statement.0.Condition.ArnLike.aws:PrincipalArn"
 
@@ -22,7 +21,7 @@ _STACK_NAME_CHARACTERS: Final = 20
 """How much of a stack's name is sure to begin a role name that CloudFormation generates, and may have to shorten."""
 
 
-class PayloadRole(iam.Role):
+class PayloadRole(iam.Role, Record):
     """A role that can read every tenant's payloads, and that only the principals passed to `admit` can assume.
 
     It trusts the account under a condition, because naming a role as the principal would require that role to exist
@@ -34,7 +33,8 @@ class PayloadRole(iam.Role):
         only_admitted = {"ArnLike": {"aws:PrincipalArn": at_synth(self._admitted_arns)}}
         super().__init__(scope, construct_id, assumed_by=iam.AccountRootPrincipal().with_conditions(only_admitted))
         self._admitted: list[iam.IPrincipal] = []
-        check_final_template(self, self._check_trust)
+        record(self, FinalStep(self._finish_trust))
+        record(self, self)
 
     def admit(self, grantee: iam.IGrantable) -> iam.Grant:
         """Allow a principal to assume this role. It can be in another stack or account."""
@@ -57,7 +57,7 @@ class PayloadRole(iam.Role):
         # The list must not be empty, and a root user can't assume a role.
         return list(dict.fromkeys(arns)) or [iam.AccountRootPrincipal().arn]
 
-    def _check_trust(self, templates: Templates) -> Iterator[Finding]:
+    def _finish_trust(self, templates: Templates) -> None:
         role = templates.resource_of(self)
         if role is None:
             return
@@ -77,7 +77,6 @@ class PayloadRole(iam.Role):
                 "the account that has sts:AssumeRole on it. Fix: pass a role that this app creates, or that it imports "
                 "by a fixed name or ARN.",
             )
-        yield from check_trusts_its_users(templates, role)
 
 
 def _patterns_of(principal: iam.IPrincipal) -> list[str]:

@@ -14,12 +14,11 @@ from constructs import Construct
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES, SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, format_seconds
-from claim_check_cdk.base.findings import report_at_synth
+from claim_check_cdk.base.records import Record, apply_rules, record
 from claim_check_cdk.base.shared import holder_of, shared_facts, source_queue_of, stage_of
 from claim_check_cdk.base.tokens import known_seconds, lazy_number
-from claim_check_cdk.base.validation import Mistakes, describe, is_imported, validate_at_synth
+from claim_check_cdk.base.validation import Mistakes, describe, refuse_at_synth
 from claim_check_cdk.retention_plan import RetentionPlan, longest
-from claim_check_cdk.rules.parts import apply_rules
 
 _SQS_DEFAULTS: Final = {
     "maximum_message_size": SQS_MAX_MESSAGE_BYTES,
@@ -110,7 +109,7 @@ class _PlainQueue:
 
 
 @checks_arguments()
-class RetainedForQueues(Construct):
+class RetainedForQueues(Construct, Record):
     """The base class for a bucket or table that must keep its data for as long as a queued message can refer to it.
 
     Each queue has a retention plan, which calculates that time. By default, the data is kept for the longest time that
@@ -130,8 +129,8 @@ class RetainedForQueues(Construct):
         self.retained_for: list[tuple[PlannedQueue, RetentionTerms | None]] = []
         self._shared_bucket: s3.IBucket | None = None
         self.checked_stages: list[object] = []
-        validate_at_synth(self, self.refusals)
-        report_at_synth(self, "shared-retention", self._conflicts)
+        refuse_at_synth(self, self.refusals)
+        record(self, self)
         apply_rules("retention", self)
 
     def retain_for(self, queue: PlannedQueue | sqs.IQueue, *, terms: RetentionTerms | None = None) -> None:
@@ -205,17 +204,7 @@ class RetainedForQueues(Construct):
 
     def _warn_if_unchecked(self, bucket: s3.IBucket, objects: str) -> None:
         """Have synthesis say how long a bucket must keep ``objects``, if the rules can't see its lifecycle rules."""
-
-        def requirement() -> Iterator[str]:
-            # A stage that encloses this construct will be checked later: the CDK synthesizes inner stages first.
-            if is_imported(bucket) or stage_of(bucket) not in (*self.checked_stages, *self.node.scopes):
-                yield (
-                    f"'{bucket.node.path}' is {'imported' if is_imported(bucket) else 'in another stage'}, so this app "
-                    f"can't check its lifecycle rules. It must keep objects {objects} for at least "
-                    f"{self._kept_seconds() // DAY} days."
-                )
-
-        report_at_synth(self, "imported-bucket", requirement)
+        record(self, RetainedObjects(self, bucket, objects))
 
     def _conflicts(self) -> Iterator[str]:
         if self.given_seconds is not None and self.given_seconds < self._longest_given():
@@ -224,6 +213,15 @@ class RetainedForQueues(Construct):
                 f"data for {format_seconds(self._longest_given())}, and the shorter time wins. Fix: pass it only once, "
                 "with the longer time."
             )
+
+
+@dataclass(frozen=True)
+class RetainedObjects(Record):
+    """Objects that a bucket must keep for a keeper's queues. ``objects`` says which, as in ``under payloads/``."""
+
+    keeper: RetainedForQueues
+    bucket: s3.IBucket
+    objects: str
 
 
 def queues_retained_by(keeper: Any) -> list[PlannedQueue]:

@@ -5,7 +5,6 @@ See `docs/internals/decisions.md#partner-files-arrive-through-eventbridge`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final
 
 from aws_cdk import Aws, Stack, Stage
@@ -14,20 +13,18 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
 from claim_check_cdk.base.cdk_versions import add_stack_dependency
-from claim_check_cdk.base.templates import Resource
-from claim_check_cdk.base.validation import top_level_stack, validate_at_synth
+from claim_check_cdk.base.records import Record, record
+from claim_check_cdk.base.validation import refuse_at_synth, run_at_synth, top_level_stack
 from claim_check_cdk.routes.event_bridge_setting import turn_on_event_bridge
 from claim_check_cdk.routes.event_rule import undelivered_queue
 from claim_check_cdk.routes.key_filters import KeyFilter
 from claim_check_cdk.routes.notifications import check_access_logs, in_other_account, source_bucket, warn_of_other_bus
 from claim_check_cdk.routes.object_rules import ObjectRules
-from claim_check_cdk.rules.bucket_events import check_name
-from claim_check_cdk.rules.findings import Finding, check_resource
 
 _CREATED: Final = ("Object Created",)
 
 
-class BucketEvents(Construct):
+class BucketEvents(Construct, Record):
     """The EventBridge rules for selected keys in a bucket, and a queue for the events that they can't deliver.
 
     Attributes:
@@ -55,8 +52,8 @@ class BucketEvents(Construct):
         warn_of_other_bus(self, bucket, _CREATED, until="files are loaded only by `claim-check catch-up`")
         if not in_other_account(self, bucket):
             turn_on_event_bridge(bucket)
-            check_resource(bucket, self._check_name)
-        validate_at_synth(self, lambda: check_access_logs(self._source, self.filters))
+            record(bucket, self)
+        refuse_at_synth(self, lambda: check_access_logs(self._source, self.filters))
 
     def select(self, keys: KeyFilter, *, fair_tenant: str | None = None) -> None:
         """Route the events for these keys to the queue. On a fair queue, ``fair_tenant`` is their message group."""
@@ -64,10 +61,6 @@ class BucketEvents(Construct):
         if fair_tenant is not None:
             self._fair_tenants[keys] = fair_tenant
         self._rules.select(self.filters, self._fair_tenants)
-
-    def _check_name(self, bucket: Resource) -> Iterator[Finding]:
-        if self.seen is not self.bucket:
-            yield from check_name(bucket, bucket.templates.value_of(self.bucket, self.seen.bucket_name))
 
 
 def _refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
@@ -87,12 +80,11 @@ def _refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
     if name is None:
         return bucket
 
-    def keep_order() -> list[str]:
+    def keep_order() -> None:
         if not _depends_on(home, stack):
             add_stack_dependency(stack, home, "It loads files from a bucket of that stack.")
-        return []
 
-    validate_at_synth(scope, keep_order)  # The CDK turns references into dependencies only at synthesis.
+    run_at_synth(scope, keep_order)  # The CDK turns references into dependencies only at synthesis.
     return s3.Bucket.from_bucket_attributes(scope, "Named", bucket_name=name, encryption_key=bucket.encryption_key)
 
 

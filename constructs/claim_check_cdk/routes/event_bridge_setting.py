@@ -11,7 +11,7 @@ The last one is used unless the bucket's template has one of the others, which w
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final, cast
 
 from aws_cdk import CfnResource, RemovalPolicy, Stack
@@ -20,22 +20,16 @@ from constructs import Construct
 
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.cdk_versions import add_dependency
+from claim_check_cdk.base.records import FinalStep, record
 from claim_check_cdk.base.templates import Resource, Templates
-from claim_check_cdk.base.validation import validate_at_synth
-from claim_check_cdk.routes.notifications import CDK_NOTIFICATIONS, has_cdk_notifications, notifies_ingest
-from claim_check_cdk.rules.bucket_events import (
-    CUSTOM_RESOURCE,
-    EVENT_BRIDGE,
-    NOTIFICATIONS,
-    check_notifies_event_bridge,
-    created_bucket,
-    custom_resources_of,
-    overwriters_of,
-)
-from claim_check_cdk.rules.findings import Finding, check_final_template, check_resource, rule
+from claim_check_cdk.base.validation import refuse_at_synth
+from claim_check_cdk.routes.notifications import CDK_NOTIFICATIONS, has_cdk_notifications
 
 _CDK_HANDLER: Final = "BucketNotificationsHandler"
 _BASIC_EXECUTION: Final = "arn:<AWS::Partition>:iam::aws:policy/service-role/AWSLambdaBasicExecutionRole"
+NOTIFICATIONS: Final = "NotificationConfiguration"
+EVENT_BRIDGE: Final = "EventBridgeConfiguration"
+CUSTOM_RESOURCE: Final = "Custom::S3BucketNotifications"
 
 
 def turn_on_event_bridge(bucket: s3.IBucket) -> None:
@@ -43,11 +37,10 @@ def turn_on_event_bridge(bucket: s3.IBucket) -> None:
     cfn = bucket.node.default_child
     if not isinstance(cfn, s3.CfnBucket):
         _enable(bucket)
-        check_final_template(bucket, lambda templates: _finish_import(templates, bucket))
+        record(bucket, FinalStep(lambda templates: _finish_import(templates, bucket)))
     elif has_cdk_notifications(bucket):
         _enable(bucket)
-        check_resource(bucket, check_notifies_event_bridge)
-    elif _setting_of(cfn) is None:
+    elif setting_of(cfn) is None:
         _EventBridgeSetting(bucket, cfn)
 
 
@@ -68,19 +61,18 @@ class _EventBridgeSetting(Construct):
         self._import = s3.Bucket.from_bucket_attributes(self, "Bucket", bucket_name=cfn.ref, bucket_arn=cfn.attr_arn)
         _enable(self._import)
         self._custom = _custom_resource(self._import)
-        check_resource(bucket, self._finish)
-        validate_at_synth(self, self._check_later_notifications)
+        record(bucket, FinalStep(self._finish))
+        refuse_at_synth(self, self._check_later_notifications)
 
-    def _finish(self, bucket: Resource) -> Iterator[Finding]:
-        if has_cdk_notifications(self._bucket):
+    def _finish(self, templates: Templates) -> None:
+        bucket = templates.resource_of(self._bucket)
+        if bucket is None or has_cdk_notifications(self._bucket):
             return
         configured = bucket.raw(NOTIFICATIONS)
         if isinstance(configured, dict) and EVENT_BRIDGE not in configured:
             self._cfn.add_property_override(f"{NOTIFICATIONS}.{EVENT_BRIDGE}", {"EventBridgeEnabled": True})
-        elif configured is not None:
-            yield from check_notifies_event_bridge(bucket)
 
-        custom = bucket.templates.resource_of(self._custom)
+        custom = templates.resource_of(self._custom)
         if custom is None:  # An earlier synthesis of this app has removed it.
             return
         if isinstance(configured, dict):
@@ -128,34 +120,15 @@ def _id_of_setting(bucket: s3.CfnBucket) -> str:
     return f"ToEventBridge{path.replace('/', '--')}"
 
 
-def _setting_of(bucket: s3.CfnBucket) -> object | None:
+def setting_of(bucket: s3.CfnBucket) -> object | None:
     return bucket.stack.node.try_find_child(_id_of_setting(bucket))
 
 
-@rule
-def _finish_import(templates: Templates, imported: s3.IBucket) -> Iterator[Finding]:
-    """Check that the app's own notifications don't turn EventBridge off for a bucket that it also imports."""
+def _finish_import(templates: Templates, imported: s3.IBucket) -> None:
     if custom := templates.resource_of(_custom_resource(imported)):
         name = custom.raw("BucketName")
         of_bucket = [one for one in templates.of_type(CUSTOM_RESOURCE) if one.raw("BucketName") == name]
         _protect_other_imports(custom, of_bucket)
-    bucket = created_bucket(templates, imported)
-    if bucket is None or not (overwriters := overwriters_of(bucket)):
-        return
-    cfn_bucket = cast("s3.CfnBucket", bucket.construct)
-    is_on = all(EVENT_BRIDGE in str(one.raw(NOTIFICATIONS)) for one in overwriters)
-    stays_on = is_on and not notifies_ingest(cfn_bucket)  # An ingest's setting goes away with the ingest.
-    if not stays_on and _setting_of(cfn_bucket) is None:
-        yield Finding(
-            "event-source",
-            bucket,
-            f"load_from() was given '{imported.node.path}', an import of it",
-            "this app also sets its notifications, and any change to those turns EventBridge off, so files are missed",
-            "pass the bucket's own construct to load_from(), after adding its notifications. Deploying that removes "
-            "any notifications that were added outside this construct, so first save the bucket's whole notification "
-            "configuration, and afterward put all of it back. It also replaces the rules for these files, so then run "
-            "claim-check catch-up",
-        )
 
 
 def _protect_other_imports(custom: Resource, of_bucket: Iterable[Resource]) -> None:
@@ -196,3 +169,12 @@ def _handlers_in(stack: Stack) -> list[Construct]:
 
 def _custom_resource(bucket: s3.IBucket) -> CfnResource:
     return cast("CfnResource", bucket.node.find_child(CDK_NOTIFICATIONS).node.default_child)
+
+
+def custom_resources_of(bucket: Resource) -> list[Resource]:
+    """Return the CDK's custom resources that change a bucket's notifications."""
+    return [one for one in bucket.templates.of_type(CUSTOM_RESOURCE) if one.raw("BucketName") in bucket_names(bucket)]
+
+
+def bucket_names(bucket: Resource) -> list[object]:
+    return [name for name in (bucket.reference(), bucket.raw("BucketName")) if name is not None]

@@ -10,6 +10,7 @@ when the constructs are created.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from aws_cdk import CfnResource
 from aws_cdk import aws_events as events
@@ -17,8 +18,14 @@ from aws_cdk import aws_sns as sns
 from constructs import IConstruct
 
 from claim_check_cdk.base.cdk_versions import add_dependency
+from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.records import FinalStep, record
 from claim_check_cdk.base.templates import Resource, Templates
-from claim_check_cdk.rules.findings import Finding, check_final_template
+
+_DEPLOYED_FIRST: Final = (
+    "its consumer depends on it: it's updated first, so the first events of a new partner or tenant can be "
+    "dead-lettered. Fix: remove that dependency, or redrive those events after the deployment."
+)
 
 
 def deploy_before_routes(owner: IConstruct, *parts: IConstruct | None) -> None:
@@ -27,19 +34,19 @@ def deploy_before_routes(owner: IConstruct, *parts: IConstruct | None) -> None:
     A route is an SNS subscription, or a rule with an event pattern. A part that is None or in another stack is ignored.
     """
 
-    def add_dependencies(templates: Templates) -> Iterator[Finding]:
+    def add_dependencies(templates: Templates) -> None:
         for route, final_route in _routes_in(templates, owner):
             for resource, final in _resources_in(templates, *parts):
                 if final.template is not final_route.template or final.condition not in {None, final_route.condition}:
                     continue
                 if final.depends_on(final_route):
-                    yield _deployed_first(final_route)
+                    report(route, "route-order", f"'{route.node.path}': {_DEPLOYED_FIRST}")
                 else:
                     add_dependency(route, resource)
                     # The template isn't rendered again, and later checks for cycles must see this dependency.
                     final_route.body["DependsOn"] = [final_route.body.get("DependsOn"), final.logical_id]
 
-    check_final_template(owner, add_dependencies)
+    record(owner, FinalStep(add_dependencies))
 
 
 def _routes_in(templates: Templates, owner: IConstruct) -> Iterator[tuple[CfnResource, Resource]]:
@@ -54,13 +61,3 @@ def _resources_in(templates: Templates, *parts: IConstruct | None) -> Iterator[t
     for child in (child for part in parts if part is not None for child in part.node.find_all()):
         if isinstance(child, CfnResource) and (final := templates.resource_of(child)) is not None:
             yield child, final
-
-
-def _deployed_first(route: Resource) -> Finding:
-    return Finding(
-        "route-order",
-        route,
-        "its consumer depends on it",
-        "it's updated first, so the first events of a new partner or tenant can be dead-lettered",
-        "remove that dependency, or redrive those events after the deployment",
-    )

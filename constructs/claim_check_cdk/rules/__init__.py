@@ -1,5 +1,5 @@
-"""Checks the final CloudFormation templates, after all overrides, aspects, injectors, and mixins.
+"""Checks an app at synthesis. Nothing else in the package imports a rule.
 
-`findings` runs the checks, on the model in `template`. Most are started by `parts`, for each queue, bucket, and table,
-or by `settings`, for each function and worker that runs the library.
+A rule is a function with the decorator `pack.rule`. It reads one record that a construct has written (`base.records`),
+and the final templates, after all overrides and aspects (`base.templates`). It yields `findings`.
 """

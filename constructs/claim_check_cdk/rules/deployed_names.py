@@ -1,12 +1,17 @@
-"""Predicts the names and ARNs that resources will have once they're deployed."""
+"""Predicts the names and ARNs that resources will have once they're deployed, and spells them for comparison."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
+from functools import lru_cache
 from itertools import product
 from typing import Final, NamedTuple
 
-from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Template
+from claim_check_cdk.base.registry import app_wide_spelling
+from claim_check_cdk.base.templates import PLACEHOLDER, REFERENCE, Resource, Template, placeholder_of
+
+_NAMED_AFTER_SLASH: Final = ("AWS::DynamoDB::GlobalTable", "AWS::DynamoDB::Table", "AWS::IAM::Role")
 
 
 class _Naming(NamedTuple):
@@ -42,9 +47,9 @@ def spelled_arns(resource: Resource) -> set[str]:
     template = resource.template
     names = {resource.reference(), resource.reference(naming.name_property), resource.raw(naming.name_property)}
     parts = product(
-        template.spellings_of("AWS::Partition") | {"aws"},
-        template.spellings_of("AWS::Region"),
-        template.spellings_of("AWS::AccountId"),
+        spellings_of(template, "AWS::Partition") | {"aws"},
+        spellings_of(template, "AWS::Region"),
+        spellings_of(template, "AWS::AccountId"),
         names - {None},
     )
     spelled = {
@@ -78,7 +83,7 @@ def _sample_of_placeholder(template: Template, placeholder: str) -> str:
     home = resource.template
     generated = f"{_stack_name(home)}-{resource.logical_id}-{_RANDOM_SUFFIX}"[: naming.longest]
     name = sample_of(home, resource.raw(naming.name_property) or generated)
-    region = sample_of(home, home.region)
+    region = sample_of(home, region_of(home))
     account = _SAMPLES["AWS::AccountId"]
     if placeholder == arn_of(resource):
         return f"arn:aws:{naming.arn.format(region=region, account=account, name=name)}"
@@ -92,3 +97,46 @@ def _stack_name(template: Template) -> str:
         return template.stack.stack_name
     (holder,) = (key for key, nested in template.parent.nested.items() if nested is template)
     return f"{_stack_name(template.parent)}-{holder}-{_RANDOM_SUFFIX}"
+
+
+def app_wide(template: Template, flattened: object) -> str:
+    """Spell a flattened value so that it can be compared with those of other stacks.
+
+    A ``${?…}`` placeholder can't be, because two stacks' parameters share one if they have the same name, and two
+    lookups of one SSM parameter may not.
+    """
+    return PLACEHOLDER.sub(lambda match: _meaning_of(template, match[0]), str(flattened))
+
+
+def _meaning_of(template: Template, placeholder: str) -> str:
+    if REFERENCE.fullmatch(placeholder):
+        return placeholder
+    expression = template.unknowns.get(placeholder)
+    if expression is None:  # Another stack has passed it to this one.
+        sources = [one for one in template.templates.all if placeholder in one.unknowns]
+        if source := (sources[0] if len(sources) == 1 else template.parent):
+            return app_wide(source, placeholder)
+    match expression:  # How the CDK takes the name from the ARN of an imported role or table.
+        case {"Fn::Select": [1, {"Fn::Split": ["/", {"Fn::Select": [5, {"Fn::Split": [":", arn]}]}]}]}:
+            named = template.templates.referenced(template.flatten(arn), *_NAMED_AFTER_SLASH)
+            if named is not None and named.raw("Path") in {None, "/"}:
+                return named.reference()
+    spelling = app_wide_spelling(template.stack, expression)
+    return f"<{template.number}:{placeholder}>" if spelling is None else app_wide(template, spelling)
+
+
+def spellings_of(template: Template, pseudo_parameter: str) -> set[str]:
+    """Return the placeholder for the account, Region, or partition pseudo parameter, and its value if known."""
+    return {placeholder_of({"Ref": pseudo_parameter}), _pseudo_parameters(template)[pseudo_parameter]}
+
+
+def region_of(template: Template) -> str:
+    """Return a stack's Region, or a placeholder if it's known only at deployment."""
+    return _pseudo_parameters(template)["AWS::Region"]
+
+
+@lru_cache
+def _pseudo_parameters(template: Template) -> Mapping[str, str]:
+    stack = template.stack
+    values = {"AWS::AccountId": stack.account, "AWS::Region": stack.region, "AWS::Partition": stack.partition}
+    return {name: template.flatten(value) for name, value in stack.resolve(values).items()}

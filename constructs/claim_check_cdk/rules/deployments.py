@@ -6,16 +6,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from claim_check.settings import (
-    PRODUCER_OUTPUT,
-    WORKER_OUTPUT,
-    ConsumerSettings,
-    IngestSettings,
-    RelaySettings,
-)
+from claim_check.settings import PRODUCER_OUTPUT, WORKER_OUTPUT, ConsumerSettings, IngestSettings, RelaySettings
 from claim_check.spec.environment import SETTING_PREFIX, Settings
 from claim_check_cdk.base.templates import Resource, Templates, UnknownValueError, parse_json
-from claim_check_cdk.rules.queues import QUEUE
+from claim_check_cdk.rules.queue_timing import QUEUE
 
 FUNCTION: Final = "AWS::Lambda::Function"
 _TASK_DEFINITION: Final = "AWS::ECS::TaskDefinition"
@@ -90,7 +84,7 @@ def _environments(templates: Templates) -> Iterator[tuple[Resource | None, objec
                 entries = [host.expect(entry, dict, "Environment") for entry in container.get("Environment") or ()]
                 yield host, {str(entry.get("Name")): entry.get("Value") for entry in entries}
         except UnknownValueError:
-            continue  # It may not run the library at all. If it does, `functions.check_settings` warns.
+            continue  # It may not run the library at all. If it does, `functions.check_variables` warns.
     for template in templates.all:
         for name in template.body.get("Outputs", {}):
             if PRODUCER_OUTPUT in name or WORKER_OUTPUT in name:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -22,12 +22,14 @@ from claim_check.spec.limits import (
 )
 from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
 from claim_check_cdk.base.findings import Severity
-from claim_check_cdk.base.templates import PLACEHOLDER, Resource, UnknownValueError
+from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Templates, UnknownValueError
+from claim_check_cdk.functions.function_options import LAMBDA_DEFAULT_SECONDS
+from claim_check_cdk.functions.function_records import ConfiguredFunction
 from claim_check_cdk.rules.deployed_names import sample_of
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
-from claim_check_cdk.rules.findings import Finding, rule
+from claim_check_cdk.rules.findings import Finding, warns_if_unknown
+from claim_check_cdk.rules.pack import rule
 
-LAMBDA_DEFAULT_SECONDS: Final = 3
 _LAMBDA_DEFAULT_MEMORY_MIB: Final = 128
 _OLDEST_PYTHON: Final = 11
 
@@ -46,12 +48,19 @@ _TRUE: Final = frozenset({"1", "y", "yes", "t", "true", "on"})
 """The strings that Powertools treats as true."""
 
 
-@rule
-def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_configured: bool) -> Iterator[Finding]:
+@rule(ConfiguredFunction)
+def check_variables(templates: Templates, configured: ConfiguredFunction) -> Iterator[Finding]:
+    if function := templates.resource_of(configured.function):
+        yield from _check_settings(function, configured)
+        yield from _check_variables_size(function)
+
+
+@warns_if_unknown
+def _check_settings(function: Resource, configured: ConfiguredFunction) -> Iterator[Finding]:
     """Check that a function's environment variables are valid for the settings classes that it loads.
 
-    If ``is_configured`` is false, the check skips a function that has none of the library's variables. Pass true if a
-    construct has set the variables. The check then always runs, so it can catch a CDK override that removed them all.
+    A function that has none of the library's variables is skipped, unless a construct has set them. In that case, an
+    override has removed them all.
     """
     stand_ins: dict[str, str] = {}
 
@@ -63,8 +72,8 @@ def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_
     given: dict[str, object] = function.get("Environment.Variables", {})
     variables = {name: with_stand_ins(value) for name, value in given.items() if value is not None}
     loaded: list[type[Settings]] = [own for own in _SETTINGS_OF_HANDLERS if _has_variables(variables, own.prefix)]
-    if is_configured or _has_variables(variables, SETTING_PREFIX):
-        loaded += kinds
+    if configured.settings and (configured.is_configured or _has_variables(variables, SETTING_PREFIX)):
+        loaded.append(configured.settings)
     for kind in loaded:
         try:
             kind.from_environment(variables)
@@ -75,7 +84,7 @@ def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_
                 yield Finding("settings", function, "The function would not start", str(error), fix)
 
 
-def check_variables_size(function: Resource) -> Iterator[Finding]:
+def _check_variables_size(function: Resource) -> Iterator[Finding]:
     """Check that a function's environment variables fit Lambda's size limit.
 
     Lambda measures the variables as JSON, so each quotation mark in a value is escaped and counts as two bytes.
@@ -94,7 +103,7 @@ def check_variables_size(function: Resource) -> Iterator[Finding]:
 def _variables_of(function: Resource) -> dict[str, str]:
     try:
         given: dict[str, object] = function.get("Environment.Variables", {})
-    except UnknownValueError:  # `check_settings` reports it.
+    except UnknownValueError:  # `_check_settings` reports it.
         return {}
     return {name: str(value) for name, value in given.items() if value is not None}
 
@@ -132,7 +141,7 @@ def runs_entry_point(function: Resource) -> bool:
     return str(function.raw("Handler")).startswith(_ENTRY_POINTS)
 
 
-@rule
+@warns_if_unknown
 def _check_memory(deployment: Deployment, function: Resource, kind: type[Settings]) -> Iterator[Finding]:
     budget = deployment.number(kind, "memory_budget_bytes") or 0
     memory = function.get("MemorySize", _LAMBDA_DEFAULT_MEMORY_MIB)
@@ -142,7 +151,7 @@ def _check_memory(deployment: Deployment, function: Resource, kind: type[Setting
         yield Finding("function-size", function, f"MemorySize = {memory} MiB", limit, fix)
 
 
-@rule
+@warns_if_unknown
 def _check_task_memory(deployment: Deployment, task: Resource, kind: type[Settings]) -> Iterator[Finding]:
     budget = (deployment.number(kind, "memory_budget_bytes") or 0) // MIB
     memory = task.get("Memory", 0)
@@ -152,7 +161,7 @@ def _check_task_memory(deployment: Deployment, task: Resource, kind: type[Settin
         yield Finding("function-size", task, f"Memory = {memory} MiB", limit, fix)
 
 
-@rule
+@warns_if_unknown
 def _check_storage(deployment: Deployment, function: Resource, kind: type[Settings]) -> Iterator[Finding]:
     budget = (deployment.number(kind, "temp_budget_bytes") or 0) // MIB
     storage = function.get("EphemeralStorage.Size", LAMBDA_MIN_TEMP_MIB)
@@ -162,7 +171,7 @@ def _check_storage(deployment: Deployment, function: Resource, kind: type[Settin
         yield Finding("function-size", function, f"EphemeralStorage = {storage} MiB", limit, fix)
 
 
-@rule
+@warns_if_unknown
 def _check_timeout(function: Resource) -> Iterator[Finding]:
     seconds = function.get("Timeout", LAMBDA_DEFAULT_SECONDS)
     least = START_SECONDS + STOP_SECONDS
@@ -171,7 +180,7 @@ def _check_timeout(function: Resource) -> Iterator[Finding]:
         yield Finding("function-size", function, f"Timeout = {seconds} s", limit, "pass timeout instead")
 
 
-@rule
+@warns_if_unknown
 def _check_runtime(function: Resource) -> Iterator[Finding]:
     runtime = function.get("Runtime", "")
     minor = runtime.removeprefix("python3.")
@@ -181,7 +190,7 @@ def _check_runtime(function: Resource) -> Iterator[Finding]:
         yield Finding("function-options", function, f"Runtime = {runtime}", limit, f"use Runtime.{DEFAULT_RUNTIME}")
 
 
-@rule
+@warns_if_unknown
 def _check_log_level(function: Resource) -> Iterator[Finding]:
     level = function.get("LoggingConfig.ApplicationLogLevel", "INFO")
     if level in {"WARN", "ERROR", "FATAL"}:

@@ -8,10 +8,9 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from claim_check.settings import ConsumerSettings, IngestSettings
-from claim_check.spec.function_names import module_and_function, names_a_function
 from claim_check_cdk.base.findings import Severity
-from claim_check_cdk.base.templates import Resource, parse_json
+from claim_check_cdk.base.templates import Resource
+from claim_check_cdk.functions.handler_code import modules_loaded
 from claim_check_cdk.packaging.bundling import RUNTIME_PACKAGE, Bundle
 from claim_check_cdk.packaging.code_folders import child_with, importable_names, parent_with, portable_path, source_of
 from claim_check_cdk.packaging.import_scan import ImportScan, MissingImport
@@ -34,22 +33,6 @@ _DISTRIBUTIONS: Final = {
 """The PyPI package to suggest for a missing module: common ones with a different name, and Powertools' extras."""
 
 _PATH_VARIABLES: Final = ("PYTHONPATH", "AWS_LAMBDA_EXEC_WRAPPER")
-
-
-def modules_loaded(entry_point: str, variables: Mapping[str, object]) -> list[str]:
-    """Return the user's modules that a function loads by name, given its entry point and environment variables."""
-    foreign = parse_json(variables.get(ConsumerSettings.variable("foreign")))
-    references = {
-        f"{RUNTIME_PACKAGE}.handlers.consumer": [
-            variables.get(ConsumerSettings.variable("handler")),
-            foreign.get("decode") if isinstance(foreign, dict) else None,
-        ],
-        f"{RUNTIME_PACKAGE}.handlers.ingester": [
-            variables.get(IngestSettings.variable(field)) for field in ("apply_put", "apply_delete")
-        ],
-    }.get(entry_point, [entry_point])
-    modules = [module_and_function(name)[0] for name in references if isinstance(name, str) and names_a_function(name)]
-    return [module for module in modules if module.partition(".")[0] != RUNTIME_PACKAGE]
 
 
 def check_imports(

@@ -8,15 +8,12 @@ from typing import Final
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.base.templates import Resource, Templates, UnknownValueError
+from claim_check_cdk.consumers.queue_consumer import INVOCATIONS_PER_POLLER, MAX_POLLERS
+from claim_check_cdk.functions.function_options import LAMBDA_DEFAULT_SECONDS
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
-from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.functions import LAMBDA_DEFAULT_SECONDS, runs_entry_point
-from claim_check_cdk.rules.queues import QUEUE, check_visibility, number_of
-
-MAX_POLLERS: Final = 200
-"""Lambda's default for the maximum number of provisioned pollers."""
-
-INVOCATIONS_PER_POLLER: Final = 10
+from claim_check_cdk.rules.findings import Finding, warns_if_unknown
+from claim_check_cdk.rules.functions import runs_entry_point
+from claim_check_cdk.rules.queue_timing import QUEUE, check_visibility, number_of
 
 MAPPING: Final = "AWS::Lambda::EventSourceMapping"
 
@@ -55,7 +52,7 @@ def check_mappings(deployment: Deployment) -> Iterator[Finding]:
         yield from _check_aliases(function, qualified, mappings, is_pipeline=deployment.consumes is ConsumerSettings)
 
 
-@rule
+@warns_if_unknown
 def _report_missing_mapping(templates: Templates, function: Resource, queue: Resource) -> Iterator[Finding]:
     for mapping in _enabled_mappings_of(templates, queue):
         if _name_of_function(mapping).startswith("${?"):
@@ -85,13 +82,13 @@ def check_mappings_of_imported_functions(templates: Templates, queue: Resource) 
             yield from _check_filter(mapping)
 
 
-@rule
+@warns_if_unknown
 def _check_exists(mapping: Resource, function: Resource) -> Iterable[Finding]:
     mapping.require_beside(function)
     return ()
 
 
-@rule
+@warns_if_unknown
 def _check_partial_failures(mapping: Resource) -> Iterator[Finding]:
     types: list[str] = mapping.get("FunctionResponseTypes", [])
     if "ReportBatchItemFailures" not in (mapping.expect(name, str, "FunctionResponseTypes") for name in types):
@@ -100,7 +97,7 @@ def _check_partial_failures(mapping: Resource) -> Iterator[Finding]:
         yield Finding("event-source", mapping, f"FunctionResponseTypes = {types}", limit, fix)
 
 
-@rule
+@warns_if_unknown
 def _check_filter(mapping: Resource) -> Iterator[Finding]:
     if mapping.objects("FilterCriteria.Filters"):
         limit = "must not be set, because Lambda deletes messages that don't match and keeps no record of them"
@@ -108,7 +105,7 @@ def _check_filter(mapping: Resource) -> Iterator[Finding]:
         yield Finding("event-filter", mapping, "FilterCriteria is set", limit, fix)
 
 
-@rule
+@warns_if_unknown
 def _check_concurrency(mapping: Resource, function: Resource) -> Iterator[Finding]:
     name = "ReservedConcurrentExecutions"
     maximum = "ScalingConfig.MaximumConcurrency"
@@ -159,7 +156,7 @@ def _function_of(templates: Templates, mapping: Resource) -> Resource | None:
     return named or templates.referenced(qualified.raw("FunctionName") if qualified else name, FUNCTION)
 
 
-@rule
+@warns_if_unknown
 def _check_mapped_visibility(mapping: Resource, function: Resource, queue: Resource) -> Iterator[Finding]:
     if number_of(queue, "VisibilityTimeout") < SQS_MAX_VISIBILITY_SECONDS:  # The maximum suits any timeout.
         timeout = function.get("Timeout", LAMBDA_DEFAULT_SECONDS)

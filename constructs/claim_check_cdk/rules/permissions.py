@@ -9,7 +9,6 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from aws_cdk import CfnResource
-from constructs import IConstruct
 
 from claim_check.errors import InvalidSetting
 from claim_check.settings import TENANT_PLACEHOLDER, ConsumerSettings, DropLocation, IngestSettings, RelaySettings
@@ -17,13 +16,17 @@ from claim_check.spec.limits import IAM_MAX_MANAGED_POLICY_CHARACTERS, IAM_MAX_R
 from claim_check.spec.object_keys import PAYLOAD_PREFIX
 from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Template, Templates, UnknownValueError, parse_json
+from claim_check_cdk.policies.grants import SENDING_KEY_ACTIONS
+from claim_check_cdk.policies.payload_role import PayloadRole
 from claim_check_cdk.policies.statements import covers, listed, principals_of
-from claim_check_cdk.rules.deployed_names import arn_of, matches, sample_of
+from claim_check_cdk.rules.deployed_names import app_wide, arn_of, matches, sample_of, spellings_of
 from claim_check_cdk.rules.deployments import Deployment
-from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.queues import QUEUE
+from claim_check_cdk.rules.findings import Finding, warns_if_unknown
+from claim_check_cdk.rules.pack import rule
+from claim_check_cdk.rules.parts import GrantedRole
+from claim_check_cdk.rules.queue_timing import QUEUE
 from claim_check_cdk.rules.resource_policies import BUCKET, applies_to_all, statements_on
-from claim_check_cdk.rules.services import KEY, SENDING_KEY_ACTIONS
+from claim_check_cdk.rules.services import KEY
 from claim_check_cdk.rules.tables import TABLES
 
 _ROLE: Final = "AWS::IAM::Role"
@@ -49,7 +52,7 @@ _REQUIRED: Final = ConsumerSettings.to_environment(
 )
 
 
-@rule
+@warns_if_unknown
 def check_permissions(deployment: Deployment) -> Iterator[Finding]:
     """Check that a deployment's role is allowed every action that it needs, with no unconditional Deny."""
     templates = deployment.templates
@@ -79,7 +82,7 @@ def check_permissions(deployment: Deployment) -> Iterator[Finding]:
         yield Finding("permissions", role, f"{action} = {state}", limit, fix)
 
 
-@rule
+@warns_if_unknown
 def check_isolation(deployment: Deployment) -> Iterator[Finding]:
     """Check that a consumer with ``isolate_tenants`` can't bypass the isolation by reading payloads with its role."""
     if deployment.setting(ConsumerSettings, "payload_role") is None or (role := _role_of(deployment)) is None:
@@ -103,8 +106,12 @@ def check_isolation(deployment: Deployment) -> Iterator[Finding]:
         yield Finding("tenant-isolation", role, value, limit, fix)
 
 
-def check_trusts_its_users(templates: Templates, payload_role: Resource) -> Iterator[Finding]:
+@rule(PayloadRole)
+def check_trusts_its_users(templates: Templates, construct: PayloadRole) -> Iterator[Finding]:
     """Check that the payload role's trust policy admits each role whose own policy lets it assume that role."""
+    payload_role = templates.resource_of(construct)
+    if payload_role is None:
+        return
     with suppress(UnknownValueError):  # A policy that can't be read is no sign of a mistake.
         patterns = []
         for statement in payload_role.objects("AssumeRolePolicyDocument.Statement"):
@@ -248,7 +255,7 @@ def _statements_of(
         if role.reference() in names or policy.reference() in listed(role.raw("ManagedPolicyArns")):
             statements = listed(policy.raw("PolicyDocument.Statement"))
             is_certain = policy.condition in {None, role.condition}
-        elif role.reference() in map(policy.template.app_wide, names):  # The app imports its own role.
+        elif role.reference() in (app_wide(policy.template, name) for name in names):  # The app imports its own role.
             statements = [one for one in listed(policy.raw("PolicyDocument.Statement")) if isinstance(one, dict)]
             is_certain = False
         else:
@@ -268,7 +275,7 @@ def _names_principal(statement: dict[str, Any], role: Resource) -> bool:
     names = principals_of(statement, "AWS")
     if statement.get("Effect") == "Deny":
         accounts = {name.removesuffix(":root").rpartition(":")[2] for name in names}
-        if not accounts.isdisjoint(role.template.spellings_of("AWS::AccountId")):
+        if not accounts.isdisjoint(spellings_of(role.template, "AWS::AccountId")):
             return True
     return "*" in names or arn_of(role) in names
 
@@ -332,7 +339,7 @@ class Location(NamedTuple):
 
 
 def _drop_locations(deployment: Deployment) -> Iterator[Location]:
-    """Yield the locations in a consumer's ``load_from``. `functions.check_settings` reports a malformed setting."""
+    """Yield the locations in a consumer's ``load_from``. `functions.check_variables` reports a malformed setting."""
     entries = listed(parse_json(deployment.setting(ConsumerSettings, "load_from")))
     for entry in DropLocation._ungrouped(entries):  # noqa: SLF001 - shared with the runtime, but not public
         if isinstance(entry, dict):
@@ -368,7 +375,7 @@ def check_session_policies(deployment: Deployment) -> Iterator[Finding]:
     samples = {name: _with_names(role.template, value) for name, value in given.items()}
     try:
         settings = ConsumerSettings.from_environment(_REQUIRED | samples)
-    except InvalidSetting:  # `functions.check_settings` reports it.
+    except InvalidSetting:  # `functions.check_variables` reports it.
         return
 
     def length_for(tenant_id: str) -> int:
@@ -397,12 +404,14 @@ def _tenants_of(settings: ConsumerSettings) -> list[str]:
     return [*tenants, _SHORTEST_NAME]
 
 
-def check_policy_sizes(templates: Templates, role: IConstruct) -> Iterator[Finding]:
+@rule(GrantedRole)
+def check_policy_sizes(templates: Templates, granted: GrantedRole) -> Iterator[Finding]:
     """Check a role's policies against IAM's size limits.
 
     When a role's inline policy grows too large, the CDK moves some statements to managed policies. It never splits a
     single statement, so one large statement can still exceed a limit.
     """
+    role = granted.role
     resource = templates.resource_of(role)
     if resource is None:
         return

@@ -17,13 +17,14 @@ from constructs import Construct, IConstruct
 from claim_check_cdk.base.acknowledgements import default_policy
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.findings import Severity, report
+from claim_check_cdk.base.records import record
 from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.base.shared import stage_of
 from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, Mistakes, describe
 from claim_check_cdk.policies.grants import with_key
 from claim_check_cdk.policies.service_access import refuse_foreign
-from claim_check_cdk.rules.vpc_endpoints import check_endpoints
+from claim_check_cdk.stores.networks import FunctionNetwork
 
 if TYPE_CHECKING:  # Importing aws_rds takes 0.7 s, which apps without a database shouldn't pay.
     from aws_cdk import aws_dsql as dsql
@@ -239,7 +240,7 @@ class PostgresStore:
     def check_network(self, function: lambda_.CfnFunction) -> None:
         """Warn at synthesis if a function's VPC has no route or endpoint to an AWS service that the function calls."""
         if self.vpc is not None and function.node.scope is not None:
-            check_endpoints(function.node.scope, self.vpc)
+            record(function, FunctionNetwork(function.node.scope, self.vpc))
 
     def _check(self, user: object) -> None:
         is_secret = _is_secret(self._database)

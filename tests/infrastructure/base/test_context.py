@@ -9,7 +9,7 @@ from constructs import Construct
 
 import claim_check_cdk
 from claim_check_cdk import InvalidSettingsError, MessageQueue
-from claim_check_cdk.base.context import _context_problem
+from claim_check_cdk.rules.context import _context_problem
 from tests.support.templates import PROJECT, errors_of, flags, new_stack
 
 pytestmark = pytest.mark.medium(keep_every=3)

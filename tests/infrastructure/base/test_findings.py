@@ -2,24 +2,38 @@
 
 import ast
 import re
+from dataclasses import dataclass
 
 import aws_cdk as cdk
 import pytest
 from constructs import Construct
 
-from claim_check_cdk.base.findings import report, report_at_synth, severity_of
-from claim_check_cdk.rules.findings import check_final_template
+from claim_check_cdk.base.findings import report, severity_of
+from claim_check_cdk.base.records import FinalStep, Record, record
+from claim_check_cdk.rules.findings import ConstructFinding
+from claim_check_cdk.rules.pack import rule
 from tests.support.templates import PROJECT, all_errors_of, new_stack, rules_of
 
 SOURCES = sorted((PROJECT / "constructs" / "claim_check_cdk").rglob("*.py"))
-ID_POSITIONS = {"Finding": 0, "_warn": 0, "_report": 0, "report": 1, "report_at_synth": 1}
+ID_POSITIONS = {"Finding": 0, "ConstructFinding": 0, "report": 1}
+
+
+@dataclass(frozen=True)
+class Wrong(Record):
+    construct: Construct
+
+
+@rule(Wrong)
+def check_wrong(_, wrong):
+    yield ConstructFinding("key-filter", wrong.construct, "Wrong.")
+
 
 REPORTERS = {
     "now": lambda construct: report(construct, "key-filter", "Wrong."),
-    "at synthesis": lambda construct: report_at_synth(construct, "key-filter", lambda: ["Wrong."]),
-    "from a template check": lambda construct: check_final_template(
-        construct, lambda _: report(construct, "key-filter", "Wrong.") or []
+    "from a final step": lambda construct: record(
+        construct, FinalStep(lambda _: report(construct, "key-filter", "Wrong."))
     ),
+    "from a rule": lambda construct: record(construct, Wrong(construct)),
 }
 
 
@@ -49,6 +63,13 @@ def test_an_acknowledgment_accepts_an_error_wherever_and_whenever_it_is_made(rep
     for step in steps if is_early else reversed(steps):
         step()
     assert all_errors_of(stack) == []
+
+
+def test_a_rule_fails_its_own_stage_for_a_construct_that_has_been_synthesized_with_another():
+    stack = new_stack()
+    earlier = cdk.Stack(cdk.Stage(stack.node.root, "Stage"), "Earlier")
+    record(stack, Wrong(earlier))
+    assert all_errors_of(stack) == [("key-filter", "Wrong. [ack: claim-check:key-filter]")]
 
 
 def test_warnings_and_info_messages_do_not_fail_synthesis():

@@ -7,7 +7,7 @@ or another app, sets up without `ClaimCheckPipeline.subscribe`.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, Final
 
 from aws_cdk import aws_events as events
@@ -16,13 +16,15 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct, IConstruct
 
 from claim_check.spec.wire_format import EVENT_SOURCE
-from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.registry import env_advice, is_same_resource
 from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Templates, UnknownValueError, parse_json
+from claim_check_cdk.pipeline.publishers import QueuePublisher, TopicGrant, TopicPublisher
 from claim_check_cdk.policies.statements import principals_of
 from claim_check_cdk.routes.event_rule import EVENTS_SERVICE
-from claim_check_cdk.routes.subscription import SNS_SERVICE, Subscription, Topic
-from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.routes.subscription import SNS_SERVICE, Subscription, Topic, subscriptions_of
+from claim_check_cdk.rules.deployed_names import app_wide
+from claim_check_cdk.rules.findings import ConstructFinding
+from claim_check_cdk.rules.pack import rule
 from claim_check_cdk.rules.resource_policies import statements_on
 
 _BUS: Final = "AWS::Events::EventBus"
@@ -32,43 +34,35 @@ _REGIONAL_SNS: Final = re.compile(r"sns\..+\.amazonaws\.com")
 """The service principal of SNS in an opt-in Region."""
 
 
-def check_subscribed(publisher: IConstruct, topic: Topic, queue: sqs.IQueue) -> None:
-    """Check at synthesis that a topic or event bus can deliver to the queue of the publisher's pipeline."""
-
-    def check(templates: Templates) -> list[Finding]:
-        if not _may_deliver(templates, topic, queue):
-            report(
-                publisher,
-                "not-subscribed",
-                f"This construct publishes to '{topic.node.path}', but its pipeline's queue '{queue.node.path}' isn't "
-                "subscribed to it, so that pipeline gets none of the events. Fix: call pipeline.subscribe(topic), or "
-                "acknowledge this finding if the events reach it another way, or are only for other subscribers.",
-            )
-        return []
-
-    check_final_template(publisher, check)
+@rule(TopicPublisher)
+def check_subscribed(templates: Templates, sent: TopicPublisher) -> Iterator[ConstructFinding]:
+    """Check that a topic or event bus can deliver to the queue of the publisher's pipeline."""
+    if not _may_deliver(templates, sent.topic, sent.queue):
+        yield ConstructFinding(
+            "not-subscribed",
+            sent.publisher,
+            f"This construct publishes to '{sent.topic.node.path}', but its pipeline's queue '{sent.queue.node.path}' "
+            "isn't subscribed to it, so that pipeline gets none of the events. Fix: call pipeline.subscribe(topic), or "
+            "acknowledge this finding if the events reach it another way, or are only for other subscribers.",
+        )
 
 
-def check_has_subscriber(pipeline: IConstruct, publisher: object, topic: Topic, queue: sqs.IQueue) -> None:
-    """Check at synthesis that a topic or event bus that this app creates delivers to the pipeline or to anything else.
+@rule(TopicGrant)
+def check_has_subscriber(templates: Templates, grant: TopicGrant) -> Iterator[ConstructFinding]:
+    """Check that a topic or event bus that this app creates delivers to the pipeline or to anything else.
 
     The pipeline itself needn't subscribe, because its handler may publish events for other pipelines.
     """
-
-    def check(templates: Templates) -> list[Finding]:
-        resource = templates.resource_of(topic)
-        if resource and not _has_subscriber(templates, resource) and not _may_deliver(templates, topic, queue):
-            name = f"'{publisher.node.path}'" if isinstance(publisher, Construct) else "A publisher"
-            report(
-                pipeline,
-                "not-subscribed",
-                f"{name} publishes to '{topic.node.path}', but nothing in this app subscribes to it, so its events are "
-                "dropped. Fix: call pipeline.subscribe(topic). If the subscribers are in another app or stage, "
-                "acknowledge this finding on the pipeline.",
-            )
-        return []
-
-    check_final_template(topic, check)
+    resource = templates.resource_of(grant.topic)
+    if resource and not _has_subscriber(templates, resource) and not _may_deliver(templates, grant.topic, grant.queue):
+        name = f"'{grant.grantee.node.path}'" if isinstance(grant.grantee, Construct) else "A publisher"
+        yield ConstructFinding(
+            "not-subscribed",
+            grant.pipeline,
+            f"{name} publishes to '{grant.topic.node.path}', but nothing in this app subscribes to it, so its events "
+            "are dropped. Fix: call pipeline.subscribe(topic). If the subscribers are in another app or stage, "
+            "acknowledge this finding on the pipeline.",
+        )
 
 
 def _has_subscriber(templates: Templates, topic: Resource) -> bool:
@@ -108,35 +102,26 @@ def _may_admit(templates: Templates, statement: dict[str, Any], topic: Topic) ->
     return not senders.isdisjoint({SNS_SERVICE, "*"})
 
 
-def check_topic_is_not_bypassed(
-    pipeline: IConstruct, publisher: object, *, unless: Callable[[], bool] = lambda: False
-) -> None:
-    """Report a publisher that sends directly to the queue of a pipeline that shares a topic with other subscribers.
-
-    The check runs at synthesis, when all subscriptions are known. It's skipped if the callback ``unless`` returns True.
-    """
-
-    def check(templates: Templates) -> list[Finding]:
-        subscriptions = [child for child in pipeline.node.children if isinstance(child, Subscription)]
-        if not subscriptions or unless():
-            return []
-        node = getattr(publisher, "node", None)
-        name = f"'{node.path}'" if node else f"A publisher ({type(publisher).__name__})"
-        for subscription in subscriptions:
-            pipelines = _other_pipelines(subscription, lookups=True)
-            if others := [*pipelines, *_plain_subscribers(templates, subscription)]:
-                is_certain = pipelines == _other_pipelines(subscription, lookups=False)
-                report(
-                    pipeline,
-                    "bypassed-topic",
-                    f"{name} publishes to this pipeline's queue, so its events don't reach the other subscribers of "
-                    f"'{subscription.topic.node.path}': {', '.join(others)}. Fix: pass topic= where you set up that "
-                    "publisher, which for an outbox is add_destination(). If its events are for this pipeline only, "
-                    f"acknowledge this finding.{'' if is_certain else env_advice(subscription.topic.stack)}",
-                )
-        return []
-
-    check_final_template(pipeline, check)
+@rule(QueuePublisher)
+def check_topic_is_not_bypassed(templates: Templates, sent: QueuePublisher) -> Iterator[ConstructFinding]:
+    """Report a publisher that sends directly to the queue of a pipeline that shares a topic with other subscribers."""
+    subscriptions = subscriptions_of(sent.pipeline)
+    if not subscriptions or sent.is_intended():
+        return
+    node = getattr(sent.publisher, "node", None)
+    name = f"'{node.path}'" if node else f"A publisher ({type(sent.publisher).__name__})"
+    for subscription in subscriptions:
+        pipelines = _other_pipelines(subscription, lookups=True)
+        if others := [*pipelines, *_plain_subscribers(templates, subscription)]:
+            is_certain = pipelines == _other_pipelines(subscription, lookups=False)
+            yield ConstructFinding(
+                "bypassed-topic",
+                sent.pipeline,
+                f"{name} publishes to this pipeline's queue, so its events don't reach the other subscribers of "
+                f"'{subscription.topic.node.path}': {', '.join(others)}. Fix: pass topic= where you set up that "
+                "publisher, which for an outbox is add_destination(). If its events are for this pipeline only, "
+                f"acknowledge this finding.{'' if is_certain else env_advice(subscription.topic.stack)}",
+            )
 
 
 def _plain_subscribers(templates: Templates, subscription: Subscription) -> Iterator[str]:
@@ -162,7 +147,7 @@ def _source_of(route: Resource) -> tuple[str, ...]:
     source = route.raw("EventBusName" if route.type == _RULE else "TopicArn") or "default"
     if created := route.templates.referenced(source, _TOPIC, _BUS):
         return (created.reference(),)
-    spelled = route.template.app_wide(source)
+    spelled = app_wide(route.template, source)
     return (
         (spelled.rpartition("event-bus/")[2], route.template.stack.environment) if route.type == _RULE else (spelled,)
     )

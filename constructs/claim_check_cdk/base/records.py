@@ -1,0 +1,96 @@
+"""Lets a construct record what it is, so that `rules` can check it at synthesis without the construct knowing how.
+
+A record holds what no template shows, such as the queue that a monitor is meant to watch. It's a frozen dataclass that
+is defined beside the construct that writes it, or an internal object that already has those facts as attributes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from aws_cdk import Stack
+from constructs import IConstruct
+
+from claim_check_cdk.base.shared import shared_list, stage_of
+from claim_check_cdk.base.templates import Templates
+from claim_check_cdk.base.validation import refuse_at_synth
+
+Pack = Callable[[Templates, Sequence["Record"]], Iterable[str]]
+"""Checks a stage's final templates and its records, and returns the errors that fail synthesis."""
+
+packs: Final[list[Pack]] = []
+"""The hook through which importing the package turns its rules on."""
+
+_records: Final[dict[IConstruct, list[Record]]] = {}
+
+
+class Record:
+    """The base class of everything that is passed to `record`."""
+
+
+@dataclass(frozen=True)
+class FinalStep(Record):
+    """A change that only the final templates can decide. Steps run in order, before the rules."""
+
+    run: Callable[[Templates], None]
+
+
+@dataclass(frozen=True)
+class UsedStack(Record):
+    """A stack that has records. ``first`` is the first construct in it that wrote one."""
+
+    stack: Stack
+    first: IConstruct = field(compare=False)
+
+
+@dataclass(frozen=True)
+class OwnResource(Record):
+    """A resource that a construct has created, and whose properties come in part from the user."""
+
+    construct: IConstruct
+
+
+@dataclass(frozen=True)
+class RunsLibrary(Record):
+    """Something in the stage runs the library: a function, a container, or a process that reads an output."""
+
+
+def record(scope: IConstruct, fact: Record) -> None:
+    """Have the rules check a record with the templates of the stage of ``scope``. An equal record counts once."""
+    _add(scope, UsedStack(Stack.of(scope), scope))
+    _add(scope, fact)
+
+
+def apply_rules(kind: str, part: object, *, scope: Any = None, **facts: object) -> None:
+    """Record a bucket, a queue, or another part that apps can copy, so that the package checks the copies too.
+
+    A copy has its own classes, so it names the ``kind`` of record, such as ``queue``, and passes the fields as
+    ``facts``. `rules.parts` defines them. ``scope`` defaults to the part.
+    """
+    scope = scope or part
+    entry = (stage_of(scope), kind, part, facts)
+    if entry not in shared_list(scope, "parts"):
+        shared_list(scope, "parts").append(entry)
+        _add(scope, UsedStack(Stack.of(scope), scope))
+
+
+def _add(scope: IConstruct, fact: Record) -> None:
+    stage = stage_of(scope)
+    if stage not in _records:
+        _records[stage] = []
+        refuse_at_synth(stage, lambda: _finish(stage))
+    if fact not in _records[stage]:
+        _records[stage].append(fact)
+
+
+def _finish(stage: IConstruct) -> list[str]:
+    try:
+        templates = Templates(stage)
+    except RuntimeError as error:  # Return it, because raising would hide other validation errors.
+        return [str(error)]
+    for step in _records[stage]:
+        if isinstance(step, FinalStep):
+            step.run(templates)
+    return [error for pack in packs for error in pack(templates, _records[stage])]

@@ -1,0 +1,97 @@
+"""What a pipeline tells other constructs, and the rules, about the messages that it receives."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from aws_cdk import aws_s3 as s3
+from aws_cdk import aws_sqs as sqs
+from constructs import Construct, IConstruct
+
+from claim_check.settings import ProducerSettings
+from claim_check_cdk.base.records import Record
+from claim_check_cdk.base.registry import Registry, is_same_resource
+from claim_check_cdk.base.validation import is_imported
+from claim_check_cdk.pipeline.props import EventProps
+from claim_check_cdk.routes.subscription import Topic
+from claim_check_cdk.stores.exclusive import use_alone
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Receiver:
+    """Facts about a pipeline that reads a queue or subscribes to a topic, for other constructs to compare."""
+
+    path: str
+    consumer_name: str
+    event_types: Collection[str] | None
+    buckets: Sequence[s3.IBucket]
+    dead_letter_queue: sqs.IQueue | None
+    variables: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class Subscriber(Record):
+    """A call of `ClaimCheckPipeline.subscribe`."""
+
+    pipeline: IConstruct
+    props: EventProps
+    topic: Topic
+    filters: Mapping[str, Any]
+
+
+@dataclass(frozen=True)
+class PayloadHolder(Record):
+    """A bucket or table with the payloads of ``queues``, or by default of the queues that ``owner`` retains it for."""
+
+    owner: IConstruct
+    store: object
+    queues: Sequence[object] = ()
+
+
+def reserve_payloads_of(
+    pipeline: Construct, props: EventProps, topic: Topic, bucket: s3.IBucket, *, has_filters: bool
+) -> None:
+    """Require all of a topic's subscribers to use one bucket, because a producer stores each payload only once.
+
+    Subscribers that take ``foreign`` messages from an imported topic are exempt, because its producers use neither of
+    their buckets. A rule checks any producer that this app adds.
+    """
+    buckets = [bucket, *(receiver.buckets[0] for receiver in Registry.of(pipeline).receivers.of(topic))]
+
+    def names_of_bucket(*, lookups: bool) -> set[str]:
+        return {other.bucket_name for other in buckets if is_same_resource(other, bucket, lookups=lookups)}
+
+    names = names_of_bucket(lookups=False)
+    is_exempt = is_imported(topic) and props.get("foreign") is not None
+
+    def conflicts(part: tuple[str, bool]) -> bool:
+        other_name, other_is_exempt = part
+        if is_exempt and other_is_exempt:
+            return False
+        # Follow lookups only to avoid the error, because that freezes lazy names.
+        return other_name not in names and other_name not in names_of_bucket(lookups=True)
+
+    # An import may be another subscriber's bucket, and the other settings may keep that bucket's claims away.
+    may_be_right = is_imported(bucket) or has_filters or any(map(props.get, ("foreign", "event_types", "tenants")))
+    use_alone(
+        pipeline,
+        "payloads of a topic",
+        topic,
+        argument="topic",
+        value=f"'{topic.node.path}'",
+        limit="also subscribes to it but uses a different bucket, and each payload is stored in only one",
+        fix="pass bucket=first_pipeline.bucket to the pipeline that you added later, without access_logs_bucket. "
+        "If that pipeline is deployed, it loses access to its old payloads, so let its queue and DLQ empty "
+        "first. If neither receives payloads that are stored in the other's bucket, acknowledge this finding instead",
+        part=(bucket.bucket_name, is_exempt),
+        overlaps=conflicts,
+        error="topic-bucket",
+        lookups_error=None if may_be_right else "topic-bucket",
+    )
+
+
+def has_plain_groups(variables: Mapping[str, str]) -> bool:
+    """Return whether a pipeline's producer variables come from ``tenant_groups=False``."""
+    return variables.get(ProducerSettings.variable("tenant_groups")) == "false"

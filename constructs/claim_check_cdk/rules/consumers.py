@@ -1,0 +1,82 @@
+"""Checks that consumers don't take each other's messages, names, or resources."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import starmap
+
+from aws_cdk import Stack
+
+from claim_check_cdk.base.registry import Registry, is_known_same_resource, is_same_lookup
+from claim_check_cdk.base.shared import stage_of
+from claim_check_cdk.base.templates import Templates
+from claim_check_cdk.base.tokens import is_token
+from claim_check_cdk.base.validation import is_imported
+from claim_check_cdk.consumers.consumer_function import ALLOW, AllowLoop
+from claim_check_cdk.consumers.event_source import Worker, other_mappings
+from claim_check_cdk.rules.findings import ConstructFinding, Finding
+from claim_check_cdk.rules.pack import rule
+from claim_check_cdk.stores.exclusive import RENAME, SAME_NAME, ConsumerName, DefaultConsumerName, LookupReservation
+from claim_check_cdk.stores.postgres_store import PostgresStore
+
+
+@rule(Worker)
+def check_worker_is_only_reader(_: Templates, worker: Worker) -> Iterator[ConstructFinding]:
+    if not worker.may_share():
+        for text in other_mappings(worker.service, worker.queue):
+            yield ConstructFinding("second-consumer", worker.pipeline, text)
+
+
+@rule(LookupReservation)
+def check_lookups(_: Templates, reserved: LookupReservation) -> Iterator[ConstructFinding]:
+    """Check that no earlier construct has reserved the same resources, through the same exports or SSM parameters."""
+    for other, theirs, their_part in reserved.earlier:
+        if all(starmap(is_same_lookup, zip(theirs, reserved.resources, strict=True))) and reserved.overlaps(their_part):
+            yield ConstructFinding(reserved.finding_id, reserved.user, str(reserved.conflict_with(other)))
+
+
+@rule(DefaultConsumerName)
+def check_default_name(_: Templates, consumer: DefaultConsumerName) -> Iterator[ConstructFinding]:
+    """Report a consumer that is named after its construct ID, if another app could use its inbox under that name."""
+    inbox = consumer.inbox
+    is_external = inbox.is_external if isinstance(inbox, PostgresStore) else is_imported(inbox)
+    if is_external and consumer.may_consume():
+        yield ConstructFinding(
+            "consumer-name",
+            consumer.user,
+            "consumer_name = None: is required, because this app doesn't create the inbox, and two deployments that "
+            "share it under one name skip each other's events as duplicates. Fix: if this pipeline is deployed, pass "
+            f"consumer_name={consumer.name!r}, because with another name it forgets its completed events. Give every "
+            "other deployment that shares the inbox, such as staging, a different name.",
+        )
+
+
+@rule(ConsumerName)
+def check_name_in_other_stages(_: Templates, consumer: ConsumerName) -> Iterator[ConstructFinding]:
+    """Check a consumer's name against those in the stages that were synthesized before its own."""
+    stack = Stack.of(consumer.user)
+    # A store isn't looked up, and stages without an env may go to different accounts.
+    if (
+        isinstance(consumer.inbox, PostgresStore)
+        or is_token(stack.account + stack.region)
+        or not consumer.may_consume()
+    ):
+        return
+    # Reading a stage that hasn't been synthesized yet would freeze its lazy names.
+    synthesized = Registry.of(stack).used[f"synthesized consumer {consumer.name}"]
+    for other, (their_stack, inbox, queue), _part in synthesized:
+        if stage_of(their_stack) is stage_of(stack) or their_stack.stack_name == stack.stack_name:
+            continue  # Two stacks with one name can't be deployed to the same account and Region.
+        if is_known_same_resource(consumer.inbox, inbox) and not is_known_same_resource(consumer.queue, queue):
+            text = f"consumer_name = {consumer.name!r}: '{other}' {SAME_NAME}. Fix: {RENAME}."
+            yield ConstructFinding("consumer-name", consumer.user, text)
+    synthesized.append((consumer.user.node.path, (stack, consumer.inbox, consumer.queue), None))
+
+
+@rule(AllowLoop)
+def note_allowed_loop(templates: Templates, aspect: AllowLoop) -> Iterator[Finding]:
+    function = templates.resource_of(aspect.function)
+    if function and aspect.has_allowed and function.raw("RecursiveLoop") == ALLOW:
+        reason = "the function may publish to its own queue, so Lambda won't stop it, even if the loop never ends"
+        fix = "none if that's intended; to stop it after about 16 rounds, set its recursive_loop to TERMINATE"
+        yield Finding("recursive-loop", function, f"RecursiveLoop = {ALLOW}", reason, fix)

@@ -1,0 +1,104 @@
+"""Checks that a bucket's lifecycle rules keep objects until their retention plan ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from claim_check_cdk.base.templates import Resource
+from claim_check_cdk.retention_plan import RetentionPlan
+from claim_check_cdk.rules.findings import Finding, warns_if_unknown
+
+RETENTION_FIX: Final = "pass retention and dead_letter_retention as arguments, so that it is computed from them"
+"""The fix to suggest when a queue was changed after a retention period had been computed from it."""
+
+LIFECYCLE_RULES: Final = "LifecycleConfiguration.Rules"
+_ARCHIVES: Final = ("GLACIER", "DEEP_ARCHIVE")
+
+
+def check_lifecycle(
+    bucket: Resource,
+    plan: RetentionPlan,
+    *,
+    prefix: str,
+    current: bool = True,
+    noncurrent: bool = True,
+    expirations: Mapping[int, str] | None = None,
+    fix: str = f"lengthen or remove the rule; if it is the construct's own, {RETENTION_FIX}",
+) -> Iterator[Finding]:
+    """Check that no lifecycle rule deletes or archives objects under a prefix before the retention plan ends.
+
+    ``current`` and ``noncurrent`` select the object versions to check. ``expirations`` maps each explicit
+    ``expiration``, in days, to the path of the construct that set it, so that the finding can name that construct.
+    ``fix`` is the advice for any other rule.
+    """
+
+    @warns_if_unknown
+    def check_rule(lifecycle_rule: dict[str, Any]) -> Iterator[Finding]:
+        current_ends = current_days(bucket, lifecycle_rule) if current else []
+        ends = list(current_ends)
+        if noncurrent and _can_have_versions(bucket):
+            ends += _noncurrent_days(bucket, lifecycle_rule)
+        if not ends or min(ends) >= plan.days:
+            return
+        own_prefix = prefix_of(bucket, lifecycle_rule)
+        if prefix.startswith(own_prefix) or own_prefix.startswith(prefix):
+            name = repr(lifecycle_rule["Id"]) if "Id" in lifecycle_rule else "without an ID"
+            limit = f"must be at least {plan.days} d, or a message could outlive its payload"
+            advice = fix
+            if expirations and min(ends) in expirations:
+                advice = f"raise expiration on '{expirations[min(ends)]}', or leave it out to have it computed"
+            versions = "" if min(ends) in current_ends else " for noncurrent versions"
+            value = f"lifecycle rule {name} = {min(ends)} d{versions}"
+            yield Finding("payload-retention", bucket, value, limit, advice, plan.table())
+
+    @warns_if_unknown
+    def check_rules() -> Iterator[Finding]:
+        for lifecycle_rule in untagged_rules(bucket):
+            yield from check_rule(lifecycle_rule)
+
+    return check_rules()
+
+
+def _can_have_versions(bucket: Resource) -> bool:
+    """Object Lock turns on versioning, and suspending it keeps the existing versions."""
+    return bucket.raw("VersioningConfiguration") is not None or bucket.raw("ObjectLockEnabled") is True
+
+
+def untagged_rules(bucket: Resource) -> Iterator[dict[str, Any]]:
+    """Yield the enabled rules that apply to confirmed payloads, which have no tags."""
+    for lifecycle_rule in bucket.objects(LIFECYCLE_RULES):
+        if lifecycle_rule.get("Status") != "Disabled" and not lifecycle_rule.get("TagFilters"):
+            yield lifecycle_rule
+
+
+def prefix_of(bucket: Resource, lifecycle_rule: dict[str, Any]) -> str:
+    return bucket.expect(lifecycle_rule.get("Prefix") or "", str, LIFECYCLE_RULES)
+
+
+def current_days(bucket: Resource, lifecycle_rule: dict[str, Any]) -> list[int]:
+    """Return the ages, in days, at which a lifecycle rule deletes or archives current object versions.
+
+    A fixed expiration date counts as 0 days, because it deletes objects of any age.
+    """
+    days = [0 if lifecycle_rule.get("ExpirationDate") else None, lifecycle_rule.get("ExpirationInDays")]
+    days += _archive_days(bucket, lifecycle_rule, "Transition")
+    return [bucket.expect(count, int, LIFECYCLE_RULES) for count in days if count is not None]
+
+
+def _noncurrent_days(bucket: Resource, lifecycle_rule: dict[str, Any]) -> list[int]:
+    expiration = bucket.expect(lifecycle_rule.get("NoncurrentVersionExpiration") or {}, dict, LIFECYCLE_RULES)
+    days = [expiration.get("NoncurrentDays"), lifecycle_rule.get("NoncurrentVersionExpirationInDays")]
+    days += _archive_days(bucket, lifecycle_rule, "NoncurrentVersionTransition")
+    return [bucket.expect(count, int, LIFECYCLE_RULES) for count in days if count is not None]
+
+
+def _archive_days(bucket: Resource, lifecycle_rule: dict[str, Any], name: str) -> Iterator[object]:
+    """Yield the age, in days, of each transition to an archive. CloudFormation takes ``name`` and its plural."""
+    for transition in [
+        lifecycle_rule.get(name),
+        *bucket.expect(lifecycle_rule.get(f"{name}s") or [], list, LIFECYCLE_RULES),
+    ]:
+        properties = bucket.expect(transition or {}, dict, LIFECYCLE_RULES)
+        if bucket.expect(properties.get("StorageClass", ""), str, LIFECYCLE_RULES).upper() in _ARCHIVES:
+            yield properties.get("TransitionInDays", 0)
