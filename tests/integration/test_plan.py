@@ -14,6 +14,7 @@ import sys
 import time
 from collections import Counter
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import boto3
@@ -27,21 +28,26 @@ from benchmarks.write_units import WriteUnits
 from claim_check.aws import wiring
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.aws.session import Clients
+from claim_check.aws.sqs import SqsQueue
 from claim_check.dynamodb.inbox import STEADY_SECONDS
 from claim_check.dynamodb.writes import Table
 from claim_check.metrics import Metric
+from claim_check.outbox.relay import Relay
+from claim_check.outbox.sweep import Sweep
 from claim_check.runtime import Runtime
-from claim_check.settings import ConsumerSettings, memory_for_payloads
+from claim_check.settings import ConsumerSettings, Destination, ProducerSettings, RelaySettings, memory_for_payloads
 from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan.costs import costs
+from claim_check_ops.plan.units import delayed_writes, outbox_row_bytes
 from claim_check_ops.plan.workload import Workload, fits_inline
 from claim_check_ops.shell.aws import listed
 from demo.waiting import wait_until
 from docs import generate_costs
 from tests.support.deployed import deploy
 from tests.support.effort import effort
+from tests.support.tables import create_table
 
 pytestmark = pytest.mark.integration
 
@@ -233,3 +239,31 @@ def test_idle_scheduled_functions_emit_as_many_metrics_as_the_cost_table_assumes
     assert {handler for handler, _ in functions} == generate_costs.IDLE_METRICS.keys()
     for (handler, count), name in functions.items():
         assert len(emitted(own_aws, name)) == count, handler
+
+
+@pytest.mark.parametrize("size, groups", [(1000, None), (1000, 20), (5000, None), (100_000, None)])
+def test_the_outbox_of_delayed_events_costs_what_is_planned(clients, size, groups):
+    work = workload(size, rate=2, groups=groups, delay=3600)
+    pipeline = Run(clients, work).pipeline
+    producer = ProducerSettings(bucket=pipeline.bucket, queue_url=pipeline.queue_url, before_send_seconds=3600)
+    settings = RelaySettings(
+        name="outbox",
+        table=create_table(clients),
+        destinations={"reminders": Destination(producer=producer)},
+        ttl_seconds=DAY_SECONDS,
+        max_delay_seconds=3600,
+    )
+    units = WriteUnits(clients.dynamodb, reader=Clients(boto3.Session()).dynamodb)
+    outbox = wiring.outbox(settings, clients=clients, runtime=Runtime())
+    count = 4
+    for seed in range(count):
+        event = order_event(min(size, 60_000), seed, group_id=f"group-{seed}" if groups else None)
+        with outbox.transaction() as tx:
+            due = datetime.now(UTC) + timedelta(minutes=1)
+            outbox.stage(event if size <= 60_000 else replace(event, payload=bytes(size)), tx, deliver_at=due)
+    waiting_bytes = units.average_bytes(settings.table)
+    store = wiring.outbox_table(settings.table, clients)
+    relay = Relay(store, SqsQueue(clients.sqs), settings, runtime=Runtime(now=lambda: time.time() + 120), parallel=1)
+    assert Sweep(relay).run(remaining_seconds=60).sent == count
+    assert delayed_writes(work) == pytest.approx(units.take() / count, rel=0.1)
+    assert outbox_row_bytes(work) == pytest.approx(waiting_bytes, rel=0.1)

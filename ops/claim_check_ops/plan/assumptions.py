@@ -94,11 +94,11 @@ CLAIM_LOG_BYTES: Final = 190
 CUSTOM_METRICS: Final = 9
 """The number of custom metrics that the producer and consumer emit when nothing fails."""
 
-DELAYED_ROW_WRITES: Final = 3 + 4 + 2 + 2
-"""The write units for each KiB of a delayed event's outbox row, which is staged, released, leased, and sent."""
+DELAYED_ROW_WRITES: Final = 3 + 3 + 2
+"""The write units for each KiB of a delayed event's outbox row, which is staged, released, and sent."""
 
 DELAYED_FIFO_ROW_WRITES: Final = 3 + 4 + 3
-"""The same for a FIFO queue, where the group is leased instead of the row, and a transaction records the send."""
+"""The same for a FIFO queue, where the release and the send are transactions with the group's item."""
 
 OUTBOX_GROUP_WRITES: Final = 2 + 1 + 2 + 1
 """The write units for a FIFO group's item, which gains the row, is leased, loses the row, and is released."""

@@ -37,16 +37,20 @@ def sends(work: Workload) -> float:
 
 def outbox_row_bytes(work: Workload) -> float:
     """Return the average size of an unsent row."""
-    return assumed.OUTBOX_ROW_BYTES + work.inline * work.inline_bytes + work.in_s3 * assumed.OUTBOX_CLAIM_BYTES
+    return sum(share * size for share, size in _outbox_rows(work))
 
 
 def outbox_row_units(work: Workload) -> float:
     """Return the average write units for one write of an unsent row."""
-    inline, claim = (
-        math.ceil((assumed.OUTBOX_ROW_BYTES + size) / WRITE_UNIT_BYTES)
-        for size in (work.inline_bytes, assumed.OUTBOX_CLAIM_BYTES)
-    )
-    return work.inline * inline + work.in_s3 * claim
+    return sum(share * math.ceil(size / WRITE_UNIT_BYTES) for share, size in _outbox_rows(work))
+
+
+def _outbox_rows(work: Workload) -> list[tuple[float, float]]:
+    """Return the share and the size of the rows that have an inline payload, and of those that have a claim."""
+    return [
+        (work.inline, assumed.OUTBOX_ROW_BYTES + work.inline_bytes * assumed.JSON_ESCAPING),
+        (work.in_s3, assumed.OUTBOX_ROW_BYTES + assumed.OUTBOX_CLAIM_BYTES),
+    ]
 
 
 def delayed_writes(work: Workload) -> float:

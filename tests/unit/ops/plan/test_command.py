@@ -52,9 +52,9 @@ def test_a_delay_adds_the_outbox_row_and_lengthens_the_retention() -> None:
     plain, delayed = (planned(f"--rate 2 --payload 500B {delay}") for delay in ("", "--delay 30d"))
     assert "outbox" not in plain["usdPerMonth"]
     assert (plain["retentionDays"], delayed["retentionDays"]) == (39, 70)
-    gib_days = (2 * 1500 * 30 + 650 * 70) * 1e6 / 1024**3  # the waiting row and its index entry, then the sent row
+    gib_days = (2 * 1575 * 30 + 650 * 70) * 1e6 / 1024**3  # the waiting row and its index entry, then the sent row
     stored = gib_days * 24 / 730 * 0.45
-    assert delayed["usdPerMillionMessages"]["outbox"] == pytest.approx(2 * 11 * 0.625 + stored, abs=0.01)
+    assert delayed["usdPerMillionMessages"]["outbox"] == pytest.approx(2 * 8 * 0.625 + stored, abs=0.01)
     assert delayed["usdPerMonth"]["DynamoDB"] > plain["usdPerMonth"]["DynamoDB"]
 
 
@@ -191,9 +191,9 @@ def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
 @pytest.mark.parametrize(
     "options, below, above, warning",
     [
-        ("--payload 1kB --rate", 1300, 1400, "1,300 events per second. Fix: use several"),
-        ("--payload 10kB --rate", 240, 250, "240 events per second. Fix: lower inline_limit"),
-        ("--payload 50kB --rate", 53, 54, "53 events per second"),
+        ("--payload 900B --rate", 1300, 1400, "1,300 events per second. Fix: use several"),
+        ("--payload 10kB --rate", 200, 210, "210 events per second. Fix: lower inline_limit"),
+        ("--payload 50kB --rate", 45, 46, "46 events per second"),
         ("--payload 50kB --inline 0 --rate", 1300, 1400, "1,300 events per second"),
         ("--rate", 166, 167, "170 messages per second fail"),
         ("--rate", 13_000, 14_000, "quota is 40,000"),
