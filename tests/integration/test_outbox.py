@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,13 +14,16 @@ from typing import Any
 
 import aws_cdk as cdk
 import pytest
+from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_sns as sns
 from typer.testing import CliRunner
 
+from claim_check.aws.session import Clients
 from claim_check.dynamodb.client import to_dynamodb
 from claim_check.outbox.items import outbox_item
 from claim_check.outbox.relay import TOO_OLD
 from claim_check.outbox.table import DynamoDbOutbox
+from claim_check.runtime import Runtime
 from claim_check.spec import object_keys, tables
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, DomainTable, FifoOptions, Outbox
@@ -32,6 +36,8 @@ from demo.waiting import wait_until
 from stacks.examples.orders_stack import HANDLER_PACKAGE
 from tests.integration.conftest import OutputsOf
 from tests.support.deployed import deploy
+from tests.support.outbox_rows import row_of
+from tests.support.tables import create_table
 
 
 @pytest.fixture(scope="module")
@@ -206,3 +212,47 @@ def test_a_delayed_event_reaches_each_subscriber_of_a_fifo_topic_with_iam_enforc
         reminders = {row.message_id: row for row in rows if row.event_type == PAYMENT_DUE}
     assert reminders[f"{PAYMENT_DUE}-later"].state == "SCHEDULED"
     assert reminders[f"{PAYMENT_DUE}-soon"].updated_at >= due["soon"].timestamp()
+
+
+# --- A restored table -------------------------------------------------------------------------------------------------
+# A deployed outbox is switched to a table that has pending rows, and whose stream was turned on afterward.
+
+
+def deploy_shop(aws, folder, **restored):
+    app = cdk.App(outdir=str(folder))
+    stack = cdk.Stack(app, "Shop")
+    table = dynamodb.Table.from_table_attributes(stack, "Restored", **restored) if restored else None
+    Outbox(stack, "Outbox", table=table, destinations={"invoices": ClaimCheckPipeline(stack, "Invoices", alarms=False)})
+    app.synth()
+    return deploy(aws, folder)["Shop"]
+
+
+def stage_row(table, *, age):
+    row = row_of(staged_at=time.time() - age, trace_header=None)
+    with table.transaction(Runtime()) as tx:
+        table.stage(row, tx)
+    return row.key
+
+
+def test_the_relay_sends_new_rows_and_the_sweep_sends_restored_ones(own_aws, tmp_path):
+    client = own_aws.dynamodb
+    former = deploy_shop(own_aws, tmp_path / "before").physical_id("Outbox", resource_type="AWS::DynamoDB::Table")
+    table = DynamoDbOutbox(client, create_table(Clients(own_aws.session)))
+    pending = stage_row(table, age=600)
+    client.update_table(
+        TableName=table.name, StreamSpecification={"StreamEnabled": True, "StreamViewType": "KEYS_ONLY"}
+    )
+    stream = client.describe_table(TableName=table.name)["Table"]["LatestStreamArn"]
+
+    stack = deploy_shop(own_aws, tmp_path / "after", table_name=table.name, table_stream_arn=stream)
+
+    new = stage_row(table, age=0)
+    wait_until(lambda: table.rows([new])[new].state == "SENT", what="the new row")
+    own_aws.lambda_.invoke(
+        FunctionName=stack.physical_id("OutboxSweep", resource_type="AWS::Lambda::Function"), Payload=b"{}"
+    )
+    assert table.rows([pending])[pending].state == "SENT"
+    assert former in client.list_tables()["TableNames"]
+    relay = stack.physical_id("OutboxRelay", resource_type="AWS::Lambda::Function")
+    mappings = own_aws.lambda_.list_event_source_mappings(FunctionName=relay)["EventSourceMappings"]
+    assert [mapping["EventSourceArn"] for mapping in mappings] == [stream]
