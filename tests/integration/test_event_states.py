@@ -94,7 +94,7 @@ def test_a_role_with_the_read_state_grant_can_look_up_the_status_of_an_event(aws
 
 
 def test_read_state_grant_denies_all_other_access(aws):
-    """The emulator ignores conditions on keys; tests/infrastructure/stores/test_state_grant.py checks them."""
+    """The emulator ignores key conditions; tests/infrastructure/stores/test_handler_grants.py checks them."""
     client = aws.session_as("web").client("dynamodb")
     table = table_of("Invoicing")
     inbox = DynamoDbInbox(client, table)

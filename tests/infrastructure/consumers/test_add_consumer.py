@@ -3,27 +3,44 @@
 from __future__ import annotations
 
 import json
+import sys
+from pathlib import Path
 from typing import Any
 
 import aws_cdk as cdk
 import pytest
+from aws_cdk import Duration
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
+from aws_cdk import aws_secretsmanager as secretsmanager
 from aws_cdk.assertions import Annotations, Match, Template
 
-from claim_check_cdk import ClaimCheckPipeline, DomainTable, InvalidSettingsError, PipelineDashboard
+from claim_check_cdk import (
+    ClaimCheckPipeline,
+    DomainTable,
+    InvalidSettingsError,
+    MessageQueue,
+    PipelineDashboard,
+    PostgresStore,
+    WebhookDelivery,
+)
 from claim_check_cdk.base.tokens import at_synth
+from claim_check_cdk.packaging.bundling import bundle
+from tests.support.fargate import add_worker, make_service
 from tests.support.metric_sources import watched
 from tests.support.templates import (
+    PACKAGE,
     errors_of,
     findings,
     imported_queue,
+    make_function,
     make_stack,
     new_stack,
     notes_of,
     only,
     resources,
     statements,
+    without_function,
 )
 
 pytestmark = pytest.mark.slow
@@ -234,3 +251,198 @@ def test_the_lazy_environment_of_a_function_is_not_computed_when_it_is_added() -
     pipeline.add_producer(own)
     variables["LATE"] = "yes"
     assert "LATE" in only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]
+
+
+# --- Event source options ---------------------------------------------------------------------------------------------
+
+
+OPTIONS = {"enabled": False, "metrics_config": lambda_.MetricsConfig(metrics=[lambda_.MetricType.EVENT_COUNT])}
+
+
+def handler(stack):
+    ClaimCheckPipeline(stack, "Scans", handler=HANDLER, event_source_options=OPTIONS)
+
+
+def own_function(stack):
+    pipeline = ClaimCheckPipeline(stack, "Scans", event_source_options=OPTIONS)
+    pipeline.add_consumer(make_function(stack, timeout=Duration.minutes(3), memory_size=512))
+
+
+def webhooks(stack):
+    WebhookDelivery(stack, "Webhooks", event_source_options=OPTIONS)
+
+
+@pytest.mark.parametrize("build", [handler, own_function, webhooks])
+def test_options_are_added_to_the_mapping_alongside_the_pipelines_own(build):
+    stack = make_stack()
+    build(stack)
+    mapping = only(Template.from_stack(stack), "AWS::Lambda::EventSourceMapping")
+    assert mapping["Enabled"] is False
+    assert mapping["MetricsConfig"] == {"Metrics": ["EventCount"]}
+    assert mapping["FunctionResponseTypes"] == ["ReportBatchItemFailures"]
+
+
+@pytest.mark.parametrize(
+    "name, says",
+    [
+        ("batch_size", "is set by the construct. Fix: pass batch_size to the construct"),
+        ("provisioned_poller_config", "Fix: pass provisioned_pollers"),
+        ("report_batch_item_failures", "Lambda would delete messages that failed"),
+        ("retry_attempts", "Fix: pass max_attempts"),
+        ("starting_position", "must be an option of an SQS event source"),
+        ("enable", "enabled, filter_encryption, filters, metrics_config. Fix: correct its name"),
+    ],
+)
+def test_an_unsupported_event_source_option_is_rejected(name, says):
+    with pytest.raises(InvalidSettingsError, match=f"1 invalid setting:\n.*event_source_options = '{name}'.*{says}"):
+        ClaimCheckPipeline(make_stack(), "Scans", event_source_options={name: 1})
+
+
+def test_event_source_options_are_rejected_for_a_worker():
+    stack = make_stack()
+    pipeline = ClaimCheckPipeline(stack, "Scans", event_source_options={"enabled": False})
+    with pytest.raises(InvalidSettingsError, match=r"event_source_options = .*has no effect on a worker"):
+        add_worker(pipeline, make_service(stack))
+
+
+def test_another_function_can_read_the_queue_of_a_paused_consumer():
+    stack = new_stack()
+    paused = ClaimCheckPipeline(stack, "Orders", handler=HANDLER, alarms=False, event_source_options={"enabled": False})
+    make_function(stack).add_event_source_mapping("Old", event_source_arn=paused.queue.queue.queue_arn)
+    Template.from_stack(stack).resource_count_is("AWS::Lambda::EventSourceMapping", 2)
+
+
+# --- Lambda's loop detection ------------------------------------------------------------------------------------------
+
+
+def pipeline_in(stack, construct_id="Pipeline", **arguments):
+    return without_function(
+        stack, construct_id, handler="invoices.handler:handle", handler_package=PACKAGE, **arguments
+    )
+
+
+def recursive_loop_of(pipeline):
+    stack = cdk.Stack.of(pipeline.function)
+    logical_id = stack.get_logical_id(pipeline.function.node.default_child)
+    return Template.from_stack(stack).to_json()["Resources"][logical_id]["Properties"].get("RecursiveLoop")
+
+
+def looping_function(scope):
+    code = lambda_.Code.from_inline("handler = None")
+    return lambda_.Function(
+        scope,
+        "Own",
+        code=code,
+        handler="index.handler",
+        runtime=lambda_.Runtime.PYTHON_3_14,
+        timeout=cdk.Duration.minutes(3),
+        memory_size=2048,
+    )
+
+
+GRANTS = {
+    "function": lambda pipeline: pipeline.grant_publish(pipeline.function),
+    "role": lambda pipeline: pipeline.grant_publish(pipeline.function.role, tenants=["acme"]),
+    "queue construct": lambda pipeline: pipeline.queue.grant_publish(pipeline.consumer),
+    "CDK queue": lambda pipeline: pipeline.queue.queue.grant_send_messages(pipeline.function),
+}
+
+
+@pytest.mark.parametrize("grant", GRANTS.values(), ids=GRANTS)
+def test_recursive_loops_are_allowed_for_a_handler_that_can_publish_to_its_own_queue(grant):
+    pipeline = pipeline_in(new_stack())
+    grant(pipeline)
+    assert recursive_loop_of(pipeline) == "Allow"
+
+
+def test_synthesis_reports_that_it_allowed_a_recursive_loop():
+    stack = new_stack()
+    pipeline = pipeline_in(stack)
+    pipeline.grant_publish(pipeline.function)
+    assert len(notes_of(stack, "RecursiveLoop = Allow")) == 1
+
+
+def test_recursion_is_allowed_when_a_lambda_alias_publishes_to_and_consumes_from_one_pipeline():
+    stack = new_stack()
+    queue = MessageQueue(cdk.Stack(stack.node.root, "Data"), "Queue", function_timeout=cdk.Duration.minutes(3))
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", queue=queue)
+    alias = looping_function(stack).add_alias("live")
+    pipeline.grant_publish(alias)
+    pipeline.add_consumer(alias)
+    assert recursive_loop_of(pipeline) == "Allow"
+
+
+@pytest.mark.parametrize("way", ["argument", "override"])
+def test_an_explicit_recursive_loop_setting_takes_precedence(way):
+    stack = new_stack()
+    options = {"recursive_loop": lambda_.RecursiveLoop.TERMINATE} if way == "argument" else {}
+    pipeline = pipeline_in(stack, function_options=options)
+    pipeline.grant_publish(pipeline.function)
+    if way == "override":
+        pipeline.function.node.default_child.add_property_override("RecursiveLoop", "Terminate")
+    assert recursive_loop_of(pipeline) == "Terminate"
+    assert notes_of(stack, "RecursiveLoop") == []
+
+
+def test_loop_detection_stays_on_for_a_function_that_publishes_to_another_pipeline():
+    stack = new_stack()
+    first = pipeline_in(stack, "First")
+    second = pipeline_in(stack, "Second")
+    second.grant_publish(first.function)
+    assert (recursive_loop_of(first), recursive_loop_of(second)) == (None, None)
+
+
+# --- The library as a layer -------------------------------------------------------------------------------------------
+
+
+CHECKED_HASH = b"\x03\x00\x00\x00"
+
+
+def function_with_runtime(stack: cdk.Stack, runtime: lambda_.Runtime) -> lambda_.Function:
+    return lambda_.Function(
+        stack,
+        "Function",
+        runtime=runtime,
+        code=lambda_.Code.from_inline("pass"),
+        handler="index.handler",
+        timeout=cdk.Duration.minutes(3),
+        memory_size=512,
+    )
+
+
+def test_the_layer_includes_the_postgresql_driver_for_the_python_version_of_the_function() -> None:
+    app = cdk.App()
+    stack = cdk.Stack(app, "Stack")
+    store = PostgresStore(secretsmanager.Secret.from_secret_name_v2(stack, "Secret", "shop/app"))
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", consumer_name="orders", store=store, alarms=False)
+    pipeline.add_consumer(function_with_runtime(stack, lambda_.Runtime.PYTHON_3_12), library_layer=True)
+    assembly = Path(app.synth().directory)
+    resources = json.loads((assembly / "Stack.template.json").read_text())["Resources"]
+    [layer_id] = [name for name, resource in resources.items() if resource["Type"] == "AWS::Lambda::LayerVersion"]
+    [function] = [resource for resource in resources.values() if resource["Properties"].get("Layers")]
+    assert function["Properties"]["Handler"] == "index.handler"
+    assert function["Properties"]["Layers"] == [{"Ref": layer_id}]
+    assets = json.loads((assembly / "Stack.assets.json").read_text())["files"]
+    layer = assembly / assets[Path(resources[layer_id]["Properties"]["Content"]["S3Key"]).stem]["source"]["path"]
+    assert [entry.name for entry in layer.iterdir()] == ["python"]
+    assert (layer / "python" / "claim_check" / "handlers.py").is_file()
+    assert list(layer.glob("python/psycopg_binary/*.cpython-312-x86_64-linux-gnu.so"))
+
+
+@pytest.mark.usefixtures("runtime")
+def test_layer_bytecode_is_hash_checked_so_a_later_layer_can_replace_the_source(tmp_path) -> None:
+    here = f"{sys.version_info.major}.{sys.version_info.minor}"
+    layer = bundle(layer=True, python_version=here, build_dir=tmp_path / "build").path
+    assert {file.read_bytes()[4:8] for file in layer.rglob("*.pyc")} == {CHECKED_HASH}
+
+
+@pytest.mark.parametrize("kind", ["python3.10", "nodejs22.x", "imported"])
+def test_a_function_that_cannot_use_the_layer_is_rejected(kind) -> None:
+    stack = cdk.Stack()
+    if kind == "imported":
+        arn, role = "arn:aws:lambda:eu-west-1:111122223333:function:f", iam.Role.from_role_name(stack, "Role", "role")
+        function = lambda_.Function.from_function_attributes(stack, "Function", function_arn=arn, role=role)
+    else:
+        function = function_with_runtime(stack, lambda_.Runtime(kind, supports_inline_code=True))
+    with pytest.raises(InvalidSettingsError, match=f"library_layer = True: .*{kind}. Fix: leave it out"):
+        ClaimCheckPipeline(stack, "Pipeline", alarms=False).add_consumer(function, library_layer=True)

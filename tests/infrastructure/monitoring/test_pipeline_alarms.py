@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import inspect
+import json
+from collections.abc import Mapping
 from typing import Any
 
 import aws_cdk as cdk
 import pytest
+from aws_cdk import Duration
+from aws_cdk import aws_cloudwatch as cloudwatch
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Template
@@ -13,17 +18,31 @@ from aws_cdk.aws_cloudwatch_actions import SnsAction
 
 from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.spec.backoff import Backoff
-from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue, PipelineAlarms, S3Ingest
+from claim_check_cdk import (
+    AlarmTopic,
+    ClaimCheckPipeline,
+    FifoOptions,
+    MessageQueue,
+    PipelineAlarms,
+    ProducerFunction,
+    S3Ingest,
+    UploadApi,
+)
 from claim_check_cdk.monitoring.alarm_set import RUNBOOK_CONTEXT
+from claim_check_cdk.monitoring.pipeline_alarms import add_publisher_alarms
+from claim_check_cdk.monitoring.pipeline_metrics import MetricOptions
 from tests.support.metric_sources import emits, of_alarm, watched
+from tests.support.paging import apps
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
     errors_of,
     findings,
+    imported_queue,
     make_function,
     make_stack,
     new_stack,
+    only,
     resources,
 )
 
@@ -269,3 +288,150 @@ def test_the_alarms_of_an_alias_watch_its_function() -> None:
     queries = stack.resolve(alarms.alarms["FunctionErrors"].node.default_child.metrics)
     names = [query["metricStat"]["metric"]["dimensions"][0]["value"] for query in queries[1:]]
     assert names == [{"Fn::Select": [0, {"Fn::Split": [":", stack.resolve(alias.function_name)]}]}] * 2
+
+
+# --- Lasting failures and brief ones ----------------------------------------------------------------------------------
+
+
+def resources_of(build: Any) -> dict[str, Any]:
+    stack = make_stack()
+    build(stack)
+    return dict(Template.from_stack(stack).to_json()["Resources"])
+
+
+def window_of_frequent_failures(build: Any) -> tuple[int, int]:
+    (alarm,) = [one["Properties"] for name, one in resources_of(build).items() if "FrequentFailures" in name]
+    return alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("app, is_imported", [(apps.pipeline, False), (apps.pipeline, True), (apps.ingest, False)])
+@pytest.mark.parametrize("minutes, window", [(14, (2, 70)), (15, (5, 12))])
+def test_every_failure_counts_if_the_retention_is_under_15_minutes(
+    app: Any, is_imported: bool, minutes: int, window: tuple[int, int]
+) -> None:
+    def build(stack: Any) -> None:
+        existing = {"queue": imported_queue(stack), "dead_letter_queue": imported_queue(stack, "Dlq")}
+        queue = MessageQueue(stack, "Queue", retention=Duration.minutes(minutes), **(existing if is_imported else {}))
+        app(stack, queue=queue, timeout=Duration.minutes(1), retry_for=Duration.seconds(0))
+
+    assert window_of_frequent_failures(build) == window
+
+
+# --- Publishers' alarms -----------------------------------------------------------------------------------------------
+
+
+class Publishers:
+    """A pipeline with a producer function and an upload API."""
+
+    def __init__(self) -> None:
+        self.stack = make_stack()
+        self.topic = AlarmTopic(self.stack, "Topic").topic
+        pipeline = ClaimCheckPipeline(
+            self.stack, "Pipeline", consumer_name="scans", handler="claim_check.handlers:consumer"
+        )
+        self.producer = ProducerFunction(self.stack, "Producer", pipeline=pipeline, alarm_topic=self.topic)
+        self.uploads = UploadApi(self.stack, "Uploads", pipeline=pipeline, alarm_topic=self.topic)
+        self.silent = ProducerFunction(self.stack, "Silent", pipeline=pipeline)
+        self.template = Template.from_stack(self.stack)
+        self.found = resources(self.template, "AWS::CloudWatch::Alarm")
+
+    def alarms(self, alarms: Mapping[str, cloudwatch.Alarm]) -> dict[str, dict[str, Any]]:
+        made = {}
+        for name, alarm in alarms.items():
+            child = alarm.node.default_child
+            assert isinstance(child, cdk.CfnResource)
+            made[name] = dict(self.found[self.stack.get_logical_id(child)])
+        return made
+
+
+@pytest.fixture(scope="module")
+def publishers() -> Publishers:
+    return Publishers()
+
+
+def test_producer_and_upload_api_create_the_expected_alarms(publishers: Publishers) -> None:
+    assert list(publishers.producer.alarms) == ["PublishFailed", "UndeliveredRequests"]
+    assert list(publishers.uploads.alarms) == ["PublishFailed"]
+
+
+def test_the_upload_apis_alarm_watches_5xx_responses(publishers: Publishers) -> None:
+    alarm = publishers.alarms(publishers.uploads.alarms)["PublishFailed"]
+    assert (alarm["Namespace"], alarm["MetricName"], alarm["Statistic"]) == ("AWS/ApiGateway", "5xx", "Sum")
+    assert {one["Name"] for one in alarm["Dimensions"]} == {"ApiId", "Stage"}
+    assert (alarm["Threshold"], alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"]) == (1, 2, 130)
+
+
+def test_one_invalid_event_does_not_trigger_the_producers_alarm(publishers: Publishers) -> None:
+    """An invalid event fails the invocation too, so the alarm needs two breaching minutes."""
+    alarm = publishers.alarms(publishers.producer.alarms)["PublishFailed"]
+    assert [metric.name for metric in of_alarm("", alarm)] == ["Errors", "Throttles"]
+    assert (alarm["Threshold"], alarm["DatapointsToAlarm"], alarm["EvaluationPeriods"]) == (1, 2, 130)
+    assert "invalid events" in str(alarm["AlarmDescription"])
+
+
+def test_each_distinct_name_of_a_pipelines_producers_is_watched() -> None:
+    stack = make_stack()
+    alarms = PipelineAlarms(stack, "Alarms", service="scans", dead_letter_queue=None)
+    for service in ("scans-producer", "topic-producer", "scans-producer"):
+        add_publisher_alarms(alarms, service)
+    metrics = [one for one in watched(Template.from_stack(stack).to_json()) if one.name == "PublishFailed"]
+    assert [one.dimensions["service"] for one in metrics] == ["scans-producer", "topic-producer"]
+    assert alarms.alarms.keys() >= {"PublishFailed", "PublishFailed2"}
+
+
+def test_alarms_notify_an_sns_topic_only_when_a_topic_is_given(publishers: Publishers) -> None:
+    topic = [publishers.stack.resolve(publishers.topic.topic_arn)]
+    for alarms in (publishers.producer.alarms, publishers.uploads.alarms):
+        assert all(alarm["AlarmActions"] == topic for alarm in publishers.alarms(alarms).values())
+    assert not any("AlarmActions" in alarm for alarm in publishers.alarms(publishers.silent.alarms).values())
+
+
+def test_every_watched_metric_is_emitted_by_aws_or_the_library(publishers: Publishers) -> None:
+    assert all(emits(*one.kind) for one in watched(publishers.template.to_json()))
+
+
+# --- Metrics for a user's own alarms ----------------------------------------------------------------------------------
+
+
+COUNTS = {"metric_processed": "Processed", "metric_retried": "Retried", "metric_dead_lettered": "DeadLettered"}
+METHODS = [*COUNTS, "metric_backlog"]
+
+
+@pytest.fixture(scope="module")
+def pipeline():
+    stack = make_stack(env=cdk.Environment(account="111122223333", region="eu-west-1"))
+    return ClaimCheckPipeline(stack, "Scans")
+
+
+@pytest.mark.parametrize("method, name", COUNTS.items())
+def test_count_metrics_default_to_the_consumers_sum_over_five_minutes(pipeline, method, name):
+    metric = getattr(pipeline, method)()
+    assert (metric.namespace, metric.metric_name, metric.statistic) == ("ClaimCheck", name, "Sum")
+    assert metric.dimensions == {"service": pipeline.consumer_environment()["CLAIM_CHECK_SERVICE"]}
+    assert metric.period.to_minutes() == 5
+
+
+def test_metric_backlog_equals_the_queues_visible_messages_metric(pipeline):
+    ours = pipeline.metric_backlog()
+    theirs = pipeline.queue.queue.metric_approximate_number_of_messages_visible()
+    for field in ("namespace", "metric_name", "dimensions", "statistic"):
+        assert getattr(ours, field) == getattr(theirs, field)
+    assert ours.period.to_seconds() == theirs.period.to_seconds()
+
+
+def test_metric_options_have_the_same_fields_as_in_the_cdk():
+    assert MetricOptions.__optional_keys__ == inspect.signature(cloudwatch.MetricOptions).parameters.keys()
+
+
+@pytest.mark.parametrize("method", METHODS)
+def test_options_replace_the_defaults(pipeline, method):
+    metric = getattr(pipeline, method)(period=cdk.Duration.hours(1), statistic="Average", label="scans")
+    assert (metric.period.to_hours(), metric.statistic, metric.label) == (1, "Average", "scans")
+
+
+def test_a_dashboard_in_another_region_shows_the_region_of_the_pipeline(pipeline):
+    stack = make_stack(env=cdk.Environment(account="111122223333", region="us-east-1"))
+    cloudwatch.Dashboard(stack, "All", widgets=[[cloudwatch.GraphWidget(left=[pipeline.metric_processed()])]])
+    body = json.dumps(only(Template.from_stack(stack), "AWS::CloudWatch::Dashboard"))
+    assert "eu-west-1" in body

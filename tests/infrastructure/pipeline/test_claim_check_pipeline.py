@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, Final, cast
 
 import aws_cdk as cdk
 import pytest
+from aws_cdk import RemovalPolicies
 from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
@@ -16,9 +18,12 @@ from aws_cdk.assertions import Template
 
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.spec.limits import MIB
+from claim_check.webhooks.handler import HISTORY_SECONDS
 from claim_check_cdk import (
     AccessLogBucket,
+    ArchiveOptions,
     ClaimCheckPipeline,
+    DlqMonitor,
     DomainTable,
     FifoOptions,
     InboxTable,
@@ -31,11 +36,14 @@ from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.packaging.bundling import package_folder
 from tests.support.templates import (
     DEFAULT_RUNTIME_FINDINGS,
+    PROJECT,
+    Properties,
     acknowledged,
     errors_of,
     findings,
     imported_queue,
     make_stack,
+    resources,
     statements,
 )
 
@@ -561,3 +569,54 @@ def test_another_pipelines_producer_variables_are_rejected_with_advice_to_use_an
     (mistake,) = raised.value.mistakes
     assert mistake.argument == argument
     assert "outbox.stage_environment()" in mistake.fix
+
+
+# --- The protections on the security page -----------------------------------------------------------------------------
+
+
+PAGE: Final = PROJECT / "docs" / "deploy" / "security.md"
+
+
+@pytest.mark.slow
+def test_the_documented_retention_periods_match_the_constructs() -> None:
+    stack = make_stack()
+    handler = "claim_check.handlers:consumer"
+    ClaimCheckPipeline(stack, "Pipeline", handler=handler, alarms=False)
+    archived = ClaimCheckPipeline(stack, "Archived", handler=handler, alarms=False)
+    DlqMonitor(stack, "Archive", queue=archived.queue, consumer_name="Archived", archive=ArchiveOptions())
+    template = Template.from_stack(stack)
+
+    def one(kind: str, name: str) -> Properties:
+        (found,) = (one for key, one in resources(template, kind).items() if re.fullmatch(f"{name}[0-9A-F]{{8}}", key))
+        return found
+
+    payloads, direct, unfinished = one("AWS::S3::Bucket", "PipelineBucket")["LifecycleConfiguration"]["Rules"]
+    archive = one("AWS::S3::Bucket", "ArchiveBucket")["LifecycleConfiguration"]["Rules"]
+    variables = one("AWS::Lambda::Function", "PipelineConsumer.*")["Environment"]["Variables"]
+    (logs,) = {one["RetentionInDays"] for one in resources(template, "AWS::Logs::LogGroup").values()}
+    expected = {
+        "payloads": payloads["ExpirationInDays"],
+        "direct": direct["ExpirationInDays"],
+        "unfinished": unfinished["AbortIncompleteMultipartUpload"]["DaysAfterInitiation"],
+        "messages": one("AWS::SQS::Queue", "PipelineQueue")["MessageRetentionPeriod"] // DAY,
+        "dead-lettered": one("AWS::SQS::Queue", "PipelineQueueDeadLetterQueue")["MessageRetentionPeriod"] // DAY,
+        "archived": max(rule.get("ExpirationInDays", 0) for rule in archive),
+        "inbox": int(variables[ConsumerSettings.variable("inbox_ttl_seconds")]) // DAY,
+        "logs": logs,
+        "responses": HISTORY_SECONDS // DAY,
+    }
+    rows = re.findall(r"^\| ([\w-]+).*\| (\d+) days?[^|]*\|$", PAGE.read_text(), re.MULTILINE)
+    assert {name.lower(): int(days) for name, days in rows} == expected | {"backups": 35}
+
+
+@pytest.mark.slow
+def test_only_the_default_removal_policy_gives_a_table_deletion_protection() -> None:
+    stack = make_stack()
+    DomainTable(stack, "ByDefault")
+    RemovalPolicies.of(DomainTable(stack, "ExceptOnCreate")).retain_on_update_or_delete()
+    tables = Template.from_stack(stack).find_resources("AWS::DynamoDB::Table").values()
+
+    protection = {table["DeletionPolicy"]: table["Properties"]["DeletionProtectionEnabled"] for table in tables}
+    assert protection == {"Retain": True, "RetainExceptOnCreate": False}
+    (row,) = re.findall(r"^\| Tables \|.*", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
+    assert "`retain_on_update_or_delete()`" in row

@@ -6,6 +6,7 @@ from typing import Any
 
 import aws_cdk as cdk
 import pytest
+from aws_cdk import Duration
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_sqs as sqs
@@ -13,7 +14,16 @@ from aws_cdk.assertions import Match, Template
 
 from claim_check.spec.backoff import MIN_RECEIVE_COUNT, Backoff, receive_count_for
 from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS
-from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue, RetentionTerms
+from claim_check_cdk import (
+    ClaimCheckPipeline,
+    ExtendedClientBucket,
+    FifoOptions,
+    ForeignMessages,
+    InvalidSettingsError,
+    MessageQueue,
+    PayloadBucket,
+    RetentionTerms,
+)
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.tokens import lazy_number
 from claim_check_ops.operations.status.collect import OWN_QUEUE
@@ -27,6 +37,7 @@ from tests.support.templates import (
     new_stack,
     resources,
     statements,
+    unbundled_stack,
     warnings_of,
     without_function,
 )
@@ -497,3 +508,38 @@ def test_a_consumer_can_use_the_key_of_an_imported_dlq() -> None:
     role = iam.Role(stack, "Role", assumed_by=iam.AccountRootPrincipal())
     queue.grant_consume(role)
     assert "kms:GenerateDataKey" in str(stack.resolve(role.node.find_child("DefaultPolicy").document))
+
+
+# --- Errors about retention -------------------------------------------------------------------------------------------
+
+
+days = cdk.Duration.days
+
+
+def test_the_error_for_an_ignored_setting_shows_a_readable_value():
+    stack = unbundled_stack()
+    queue = MessageQueue(stack, "Queue", function_timeout=cdk.Duration.minutes(3))
+    with pytest.raises(InvalidSettingsError, match="retention = 10 d: has no effect") as raised:
+        ClaimCheckPipeline(stack, "Pipeline", queue=queue, retention=days(10), dead_letter_queue=imported_queue(stack))
+    assert "object at" not in str(raised.value)
+
+
+@pytest.mark.parametrize("construct", [PayloadBucket, ExtendedClientBucket])
+def test_the_fix_for_a_short_expiration_names_the_construct_that_set_it(construct):
+    stack = unbundled_stack()
+    bucket = construct(stack, "Payloads", expiration=days(30)).bucket
+    foreign = ForeignMessages(tenant_id="acme", buckets=[bucket])
+    options = {"bucket": bucket} if construct is PayloadBucket else {"foreign": foreign}
+    ClaimCheckPipeline(stack, "Pipeline", alarms=False, **options)
+    with pytest.raises(RuntimeError, match="Fix: raise expiration on 'Stack/Payloads'") as raised:
+        Template.from_stack(stack)
+    assert "dead_letter_retention" not in str(raised.value)
+
+
+# --- Receives for a load that pauses ----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("seconds", [10, 30, 180, 900])
+def test_max_receive_count_lets_a_load_keep_resuming_for_two_hours(seconds):
+    pipeline = ClaimCheckPipeline(make_stack(), "Pipeline", timeout=Duration.seconds(seconds), alarms=False)
+    assert pipeline.queue.max_receive_count * seconds >= 2 * 3600

@@ -9,18 +9,24 @@ from aws_cdk import aws_events as events
 from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Annotations, Match, Template
 
-from claim_check_cdk import FifoOptions, KeyFilter, MessageQueue, S3Ingest
+from claim_check_cdk import ClaimCheckPipeline, FifoOptions, InvalidSettingsError, KeyFilter, MessageQueue, S3Ingest
+from claim_check_cdk.routes.key_filters import check_not_lists
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
     accept,
     broken_rules_of,
+    errors_of,
     imported_queue,
+    make_stack,
     new_app,
     new_stack,
+    notes_of,
+    only,
     resources,
     rules_of,
     statements,
+    unbundled_stack,
     with_partners,
     without_function,
 )
@@ -193,3 +199,129 @@ def test_a_cycle_through_nested_stacks_causes_an_error(nested, is_cycle):
     at = {part: cdk.NestedStack(stack, part) if part in nested else stack for part in ("queue", "ingest")}
     ingest_in(at["ingest"], queue=queue_in(at["queue"]), through="eventbridge")
     assert ("nested-cycle" in broken_rules_of(stack)) == is_cycle
+
+
+# --- Fair queues ------------------------------------------------------------------------------------------------------
+
+
+def loading(*tenants_of_buckets, fair_queues=True):
+    stack = make_stack()
+    pipeline = ClaimCheckPipeline(stack, "Scans", alarms=False, fair_queues=fair_queues)
+    for number, tenants in enumerate(tenants_of_buckets):
+        bucket = s3.Bucket(stack, f"Drops{number}", versioned=True)
+        for folder, tenant in enumerate(tenants):
+            pipeline.load_from(bucket, tenant_id=tenant, prefix=f"{folder}/", once_per="upload")
+    return stack
+
+
+def groups_in(stack):
+    rules = resources(Template.from_stack(stack), "AWS::Events::Rule").values()
+    return [rule["Targets"][0].get("SqsParameters", {}).get("MessageGroupId") for rule in rules]
+
+
+def test_the_rule_of_one_tenant_sets_a_group_that_eventbridge_accepts():
+    stack = loading(["acme", "acme"], ["x" * 128])
+    assert groups_in(stack) == ["acme", "x" * 100]
+    assert notes_of(stack, "fair_queues") == []
+
+
+def test_a_rule_that_tenants_share_sets_no_group_and_gets_a_note():
+    stack = loading(["acme", "globex", "initech"])
+    assert groups_in(stack) == [None]
+    (note,) = notes_of(stack, "fair_queues")
+    assert "acme, globex, initech" in note
+
+
+def test_there_is_no_group_or_note_by_default():
+    stack = loading(["acme"], ["acme", "globex"], fair_queues=False)
+    assert groups_in(stack) == [None, None]
+    assert notes_of(stack, "fair_queues") == []
+
+
+def test_an_event_bus_gets_a_note():
+    stack = make_stack()
+    ClaimCheckPipeline(stack, "Scans", alarms=False, fair_queues=True).subscribe(events.EventBus(stack, "Events"))
+    assert len(notes_of(stack, "fair_queues")) == 1
+
+
+# --- Key filters that look like lists ---------------------------------------------------------------------------------
+
+
+HANDLERS = {"apply_put": "claim_check.handlers:consumer", "apply_delete": "claim_check.handlers:consumer"}
+
+
+def ingest(stack, *selections):
+    filters = [KeyFilter(**keys) for keys in selections]
+    S3Ingest(stack, "Files", filters=filters, through="eventbridge", reconcile=False, **HANDLERS)
+
+
+def load_from(stack, *selections):
+    pipeline = ClaimCheckPipeline(stack, "Files", alarms=False)
+    bucket = s3.Bucket(stack, "Drops")
+    for keys in selections:
+        pipeline.load_from(bucket, tenant_id="acme", once_per="name", **keys)
+
+
+def warns(**keys):
+    stack = cdk.Stack()
+    check_not_lists(stack, KeyFilter(**keys), one_for_each="KeyFilter")
+    return any("looks like a list" in str(entry.data) for entry in stack.node.metadata)
+
+
+def test_an_empty_list_of_filters_is_rejected_with_a_fix():
+    with pytest.raises(InvalidSettingsError) as raised:
+        ingest(unbundled_stack())
+    (mistake,) = raised.value.mistakes
+    assert (mistake.argument, mistake.fix) == ("filters", "leave filters out to ingest every key")
+
+
+@pytest.mark.parametrize("watch", [ingest, load_from])
+@pytest.mark.parametrize("argument, value", [("suffix", [".a", ".b"]), ("suffix", {".a"}), ("prefix", ("a/", "b/"))])
+def test_the_error_for_a_list_says_to_use_one_call_or_filter_for_each(watch, argument, value):
+    with pytest.raises(InvalidSettingsError) as raised:
+        watch(unbundled_stack(), {argument: value})
+    (mistake,) = raised.value.mistakes
+    assert mistake.argument == argument
+    assert mistake.fix.endswith(f"one call or filter for each {argument}")
+
+
+def test_the_error_for_a_list_never_says_to_convert_it_to_a_string():
+    with pytest.raises(InvalidSettingsError, match=r"Fix: pass a single string\."):
+        ClaimCheckPipeline(unbundled_stack(), "Files", consumer_name=["orders"])
+
+
+@pytest.mark.parametrize("watch, advice", [(ingest, "KeyFilter"), (load_from, "load_from() call")])
+def test_a_suffix_that_looks_like_a_list_gets_an_error_whose_fix_works(watch, advice):
+    stack = unbundled_stack()
+    watch(stack, {"suffix": ".csv,.tsv"})
+    (error,) = errors_of(stack, "key-filter")
+    assert f"one {advice} for each suffix" in error
+
+    fixed = unbundled_stack()
+    watch(fixed, {"suffix": ".csv"}, {"suffix": ".tsv"})
+    rule = only(Template.from_stack(fixed), "AWS::Events::Rule")
+    assert rule["EventPattern"]["detail"]["object"]["key"] == [{"suffix": ".csv"}, {"suffix": ".tsv"}]
+    assert not errors_of(fixed, "key-filter")
+
+
+@pytest.mark.parametrize("watch", [ingest, load_from])
+@pytest.mark.parametrize("prefix, count", [("s3://drops/acme/", 1), ("acme/", 0), ("s3/acme/", 0)])
+def test_a_prefix_that_is_a_url_gets_an_error(watch, prefix, count):
+    stack = unbundled_stack()
+    watch(stack, {"prefix": prefix})
+    assert [repr(prefix) in error for error in errors_of(stack, "key-filter")] == [True] * count
+
+
+def test_the_usual_ways_to_write_a_list_are_recognized():
+    printed = [str([".csv", ".tsv"]), str((".csv",)), str({".csv"}), '[".csv"]']
+    joined = [".csv,.tsv", ".csv, .tsv", ".csv;.tsv", ".csv|.tsv", ".csv .tsv", "csv,tsv", "_a.csv,_b.csv.gz"]
+    grouped = [".{csv,tsv}", ".(csv|tsv)", "[.csv, .tsv]"]
+    assert [suffix for suffix in printed + joined + grouped if not warns(suffix=suffix)] == []
+    assert [prefix for prefix in ("in/,out/", "in/ | out/", str(["in/"])) if not warns(prefix=prefix)] == []
+
+
+def test_ordinary_names_are_not_taken_for_lists():
+    suffixes = ["", ".csv", ".csv.gz", " (1).csv", "[final].csv", ", final.csv", "_1,5.csv", ".CSV;1", ".txt,v"]
+    prefixes = ["", "in/", "Smith, John/", "[2026] reports/", "region=eu,day=1/", "in/a,b"]
+    assert [suffix for suffix in suffixes if warns(suffix=suffix)] == []
+    assert [prefix for prefix in prefixes if warns(prefix=prefix)] == []

@@ -1,4 +1,4 @@
-"""`subscribe` rejects the filters that AWS would reject during deployment, and no others."""
+"""A subscription's filters are well formed, and can match the library's events."""
 
 import ast
 
@@ -9,7 +9,7 @@ from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError
-from tests.support.templates import accept, make_stack, only
+from tests.support.templates import accept, errors_of, make_stack, only, warnings_of
 
 pytestmark = pytest.mark.slow
 
@@ -129,3 +129,113 @@ def test_a_condition_that_is_known_only_at_deployment_passes(kind, condition):
 def test_none_means_no_condition(kind):
     assert deployed(kind, subscribe(kind, {"region": ["eu", None], "plan": None})) == {"region": ["eu"]}
     assert deployed(kind, subscribe(kind, {"plan": None})) is None
+
+
+# --- Filters on an event bus that no event would match ----------------------------------------------------------------
+
+
+def subscribed_to_bus(filters, **options):
+    stack = make_stack()
+    pipeline = ClaimCheckPipeline(stack, "Scans", alarms=False, **options)
+    pipeline.subscribe(events.EventBus(stack, "Events"), filters=filters)
+    return stack
+
+
+def pattern_in(stack):
+    return only(Template.from_stack(stack), "AWS::Events::Rule")["EventPattern"]["detail"]
+
+
+def test_each_field_that_the_library_never_writes_gets_an_error_and_stays_in_the_rule():
+    filters = {**EU, "payload": EU, "inline": {"body": EU}, "$or": [{"domain_ref": EU}, {"domainRef": ["eu"]}]}
+    stack = subscribed_to_bus(filters)
+    named = {error.split("'")[1] for error in errors_of(stack, "bus-filter")}
+    assert named == {"region", "payload.region", "inline.body.region", "domain_ref.region", "domainRef"}
+    accept(stack, "bus-filter")
+    assert pattern_in(stack) == filters
+
+
+def test_conditions_that_an_envelope_can_match_get_no_error():
+    filters = {
+        "domainRef": {"$or": [EU, {"plan": ["pro"]}]},
+        "domainRef.country": ["fr"],
+        "eventVersion": [1],
+        "tenantId": {"Fn::Split": [",", "a,b"]},
+        "payloadRef": {"contentType": ["text/csv"]},
+        "region": ["eu", {"exists": False}],
+        "test": events.Match.does_not_exist(),
+        "plan": None,
+    }
+    assert errors_of(subscribed_to_bus(filters), "bus-filter") == []
+
+
+def test_sns_filter_objects_are_replaced_by_their_conditions():
+    in_eu = sns.SubscriptionFilter.string_filter(allowlist=["eu"])
+    filters = {
+        "tenantId": sns.SubscriptionFilter.string_filter(allowlist=["acme"]),
+        "eventVersion": sns.SubscriptionFilter.numeric_filter(greater_than=1),
+        "$or": [
+            {"domainRef": {"region": [in_eu, "us"]}},
+            {"domainRef": sns.FilterOrPolicy.policy({"region": sns.FilterOrPolicy.filter(in_eu)})},
+        ],
+    }
+    stack = subscribed_to_bus(filters, tenants=["acme", "globex"])
+    assert pattern_in(stack) == {
+        "tenantId": ["acme"],
+        "eventVersion": [{"numeric": [">", 1]}],
+        "$or": [{"domainRef": {"region": ["eu", "us"]}}, {"domainRef": EU}],
+    }
+    assert warnings_of(stack, "(bus|replaced)-filter") == []
+
+
+def test_a_condition_whose_values_all_have_the_wrong_type_gets_an_error():
+    wrong = {"eventVersion": ["1"], "tenantId": [42]}
+    right = {"payloadRef": {"contentLength": ["1", 1]}, "domainRef": {"shop": [1], "order": ["1"]}}
+    assert {text.split("'")[1] for text in errors_of(subscribed_to_bus(wrong | right), "bus-filter")} == set(wrong)
+
+
+# --- SNS filters that compare string attributes with numbers ----------------------------------------------------------
+
+
+LARGE = [{"numeric": [">", 100]}]
+
+
+def subscribed(filters, kind=sns.Topic):
+    stack = make_stack()
+    ClaimCheckPipeline(stack, "Orders", alarms=False).subscribe(kind(stack, "Events"), filters=filters)
+    return stack
+
+
+def test_each_attribute_that_is_compared_with_a_number_gets_one_error_and_stays_in_the_policy():
+    filters = {
+        "cents": sns.SubscriptionFilter.numeric_filter(greater_than=100).conditions,
+        "priority": ["high", 0],
+        "$or": [
+            {"cents": LARGE, "rate": [{"anything-but": 0.5}]},
+            {"$or": [EU, {"zone": [{"anything-but": [1, 2]}]}]},
+        ],
+    }
+    stack = subscribed(filters)
+    named = [error.split("'")[1] for error in errors_of(stack, "numeric-filter")]
+    assert named == ["cents", "priority", "rate", "zone"]
+    accept(stack, "numeric-filter")
+    assert only(Template.from_stack(stack), "AWS::SNS::Subscription")["FilterPolicy"] == filters
+
+
+def test_strings_unknown_values_and_payload_sizes_get_no_error():
+    filters = {
+        "priority": ["1", {"anything-but": ["2"]}, {"exists": True}, True],
+        "zone": [cdk.Fn.select(0, cdk.Fn.get_azs())],
+        "plan": None,
+        "$or": [{"ExtendedPayloadSize": LARGE}, {"SQSLargePayloadSize": LARGE}, {"Fn::Select": [0, [EU]]}],
+    }
+    assert errors_of(subscribed(filters), "numeric-filter") == []
+
+
+def test_an_event_bus_can_compare_numbers():
+    assert errors_of(subscribed({"eventVersion": LARGE}, events.EventBus), "numeric-filter") == []
+
+
+def test_the_error_can_be_acknowledged_on_the_pipeline():
+    stack = subscribed({"cents": LARGE})
+    cdk.Annotations.of(stack.node.find_child("Orders")).acknowledge_warning("claim-check:numeric-filter")
+    assert errors_of(stack, "numeric-filter") == []
