@@ -26,7 +26,6 @@ from claim_check.dynamodb.client import from_dynamodb
 from claim_check.outbox.items import outbox_row
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.table import DynamoDbOutbox
-from claim_check.spec.limits import DEFAULT_MEMORY_MIB
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
@@ -67,7 +66,7 @@ def measure(stand: Stand, events: int = EVENTS) -> Iterator[Figure]:
         sample = events // DYNAMODB_SHARE
         found = child.run(f"{__name__}:in_dynamodb", environment=environment, events=sample)
     scaled = {name: seconds * DYNAMODB_SHARE for name, seconds in found.items()}
-    yield _lateness(f"DynamoDB, standard queue, scaled from {sample:,}", events, scaled, DEFAULT_MEMORY_MIB)
+    yield _lateness(f"DynamoDB, standard queue, scaled from {sample:,}", events, scaled, _CORE_MIB)
 
 
 def _lateness(kind: str, events: int, found: dict[str, float], memory_mib: int) -> Figure:

@@ -128,7 +128,7 @@ def test_a_pipeline_handler_can_be_given_the_variables_to_stage_events() -> None
     stack = make_stack()
     outbox = Outbox(stack, "Outbox", destinations={"invoices": make_pipeline(stack, "Invoices")})
     orders = make_pipeline(
-        stack, "Orders", handler="claim_check.handlers:none", handler_environment=outbox.stage_environment()
+        stack, "Orders", handler="claim_check.handlers:consumer", handler_environment=outbox.stage_environment()
     )
     outbox.grant_stage(orders.consumer)
     template = Template.from_stack(stack)
@@ -329,6 +329,15 @@ def test_max_delay_leaves_the_limits_of_the_relay_and_the_producers(plain: Remin
 
 def test_a_delaying_outbox_names_the_consumers_of_each_destination(delaying: Reminders) -> None:
     assert delaying.settings.consumers == {"direct": ("Direct",), "all": ("Orders", "auditor")}
+
+
+def test_only_a_sweep_that_sends_delayed_events_gets_a_whole_core(plain: Reminders, delaying: Reminders) -> None:
+    def memory(sample: Reminders) -> dict[str, int]:
+        functions = resources(sample.template, "AWS::Lambda::Function").values()
+        return {one["Handler"]: one["MemorySize"] for one in functions}
+
+    assert memory(plain) == {SWEEP_HANDLER: 512, RELAY_HANDLER: 512}
+    assert memory(delaying) == {SWEEP_HANDLER: 1769, RELAY_HANDLER: 512}
 
 
 def test_max_delay_adds_no_resource_or_permission(plain: Reminders, delaying: Reminders) -> None:
