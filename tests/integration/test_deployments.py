@@ -338,16 +338,16 @@ def test_each_release_migrates_before_its_consumer_is_deployed(own_aws, tmp_path
     with local_database(own_aws) as url, closing(postgres.database(url)) as database:
         database.execute(b"DROP SCHEMA claim_check CASCADE")
         deploy_with_migration(own_aws, tmp_path / "first")
-        assert database.execute(VERSIONS) == [(1,), (2,)]
+        assert database.execute(VERSIONS) == [(1,), (2,), (3,)]
         created = changed_resources(own_aws, "CREATE_COMPLETE")
         trigger, consumer = (name for name in created if name.startswith(("MigrationTrigger", "UploadsConsumerFunc")))
         assert trigger.startswith("MigrationTrigger")
 
         release = shutil.copytree(bundling.package_folder("claim_check"), tmp_path / "claim_check")
-        (release / "sql/migrations/0003.sql").write_text("INSERT INTO claim_check.migration (version) VALUES (3);")
-        (release / "sql/migrations/0004.sql").write_text("SELECT nonsense();")
+        (release / "sql/migrations/0004.sql").write_text("INSERT INTO claim_check.migration (version) VALUES (4);")
+        (release / "sql/migrations/0005.sql").write_text("SELECT nonsense();")
         monkeypatch.setattr(bundling, "package_folder", lambda _: release)
         with pytest.raises(DeploymentError, match=r"function nonsense\(\) does not exist"):
             deploy_with_migration(own_aws, tmp_path / "second")
-        assert database.execute(VERSIONS) == [(1,), (2,), (3,)]
+        assert database.execute(VERSIONS) == [(1,), (2,), (3,), (4,)]
         assert consumer not in changed_resources(own_aws, "UPDATE_IN_PROGRESS")
