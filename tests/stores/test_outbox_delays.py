@@ -233,10 +233,16 @@ def test_a_lagging_index_brings_back_no_erased_event_and_sends_none_early(world,
 
 
 @in_stores("fake")
-def test_a_group_waits_while_the_index_may_still_lack_an_earlier_event(fifo, monkeypatch):
+@pytest.mark.parametrize("reached_after", [0, 10], ids=["at once", "after a burst"])
+def test_a_group_waits_while_the_index_may_still_lack_an_earlier_event(fifo, monkeypatch, reached_after):
     stage(fifo, "first", "second", delay=0)
+
+    def page_without_the_first(_now):
+        fifo.clock.advance(reached_after)
+        yield row(fifo, "second")
+
     with monkeypatch.context() as lagging:
-        lagging.setattr(fifo.table, "due_rows", lambda _now: iter([row(fifo, "second")]))
+        lagging.setattr(fifo.table, "due_rows", page_without_the_first)
         sweep(fifo, after=0.1)
     sweep(fifo, after=60)
     assert take(fifo) == ["first", "second"]

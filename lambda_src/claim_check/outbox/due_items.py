@@ -19,7 +19,7 @@ _READ_SECONDS: Final = 1.0
 """How long to search for a full portion among rows that must wait."""
 
 _INDEX_SECONDS: Final = 2.0
-"""A row that was staged more recently holds its group, because an earlier one may not have reached the index yet."""
+"""A row staged this shortly before a read holds its group, because an earlier one may not be in the index yet."""
 
 _ROWS_AT_ONCE: Final = 9
 """The number of a group's rows that one transaction releases. Ten items of the largest size would exceed its 4 MB."""
@@ -49,7 +49,7 @@ class DueItems:
         self.oldest = math.inf
         self._store = store
         self._run = run
-        self._read = DueRows(iter(()))
+        self._read = DueRows(iter(()), began=0.0)
         self._has_begun = False
         self._is_continued = False
         self._skipped = 0
@@ -85,15 +85,16 @@ class DueItems:
 
     def _begin(self) -> None:
         unread = self._run.unread_due
+        now = self._run.runtime.now()
         self._has_begun = True
         self._is_continued = bool(unread)
-        self._read = unread[0] if unread else DueRows(self._store.due_rows(self._run.runtime.now()))
+        self._read = unread[0] if unread else DueRows(self._store.due_rows(now), began=now)
         self.oldest = min(self.oldest, self._read.held_since)
 
     def _can_release(self, row: OutboxRow) -> bool:
         self.oldest = min(self.oldest, row.due_at)
         report_if_unknown(row, self._run.runtime.telemetry)
-        is_fresh = row.ordered and self._run.runtime.now() < row.staged_at + _INDEX_SECONDS
+        is_fresh = row.ordered and self._read.began < row.staged_at + _INDEX_SECONDS
         must_wait = is_fresh or row.group_key in self._read.held or self._run.pauses.skip(row.destination)
         if row.state != "SCHEDULED" or must_wait:
             self._hold(row)
