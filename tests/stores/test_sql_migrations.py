@@ -6,6 +6,7 @@ import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -16,6 +17,7 @@ from typer.testing import CliRunner
 
 from benchmarks.large_tables import analyze, block_groups, fill_outbox, rows_read
 from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
+from claim_check.outbox.relay import Relay
 from claim_check.spec.tables import InboxState
 from claim_check.sql import Connection, Database, PostgresInbox, PostgresOutbox, migrations
 from claim_check.sql import connecting as postgres
@@ -27,7 +29,7 @@ from demo.waiting import wait_until
 from tests.support.harness import Fakes
 from tests.support.inbox_rows import row_of
 from tests.support.outbox_rows import row_of as outbox_row
-from tests.support.outbox_world import event_of
+from tests.support.outbox_world import DESTINATION, event_of, relay_settings
 from tests.support.sql_outbox_world import SqlWorld
 
 pytestmark = pytest.mark.integration
@@ -384,6 +386,29 @@ def test_before_the_migration_nothing_searches_the_table_for_delayed_events(befo
         assert list(world.table.open_rows("SCHEDULED")) == []
 
     assert rows_read(world.database, look) < 100
+
+
+def test_without_the_index_a_sweep_that_allows_delays_searches_the_table_only_once(before_delays: SqlWorld) -> None:
+    world = before_delays
+    world.database.close()  # `rows_read` needs a single connection
+    fill_outbox(world.database, 3000, state="SENT")
+    analyze(world.database)
+    settings = replace(relay_settings({DESTINATION: world.queue_url}), max_delay_seconds=60)
+    relay = Relay(world.table, world.queue, settings, runtime=world.runtime())
+
+    def sweep() -> None:
+        for second in range(5):
+            relay.run(remaining_seconds=60, counts_pending=second == 0)
+            world.clock.advance(1)
+
+    assert rows_read(world.database, sweep) < 4000
+
+    migrate(world.database)
+    with world.outbox().transaction() as tx:
+        world.outbox().stage(event_of("waiting", group="g"), tx, deliver_at=world.after(0))
+    world.database.execute(b"DROP INDEX claim_check.outbox_scheduled")
+    sweep()
+    assert world.sent() == ["waiting"]
 
 
 def test_the_printed_sql_gives_up_on_the_index_instead_of_blocking_a_busy_table(before_delays, writer) -> None:
