@@ -403,6 +403,17 @@ def test_a_row_that_another_relay_or_an_erasure_has_locked_holds_back_only_the_r
 
 
 @in_stores("postgres")
+def test_a_burst_in_one_group_holds_up_neither_other_groups_nor_its_own_ordinary_events(fifo):
+    fill_outbox(fifo.database, 1100, state="SCHEDULED", groups=1, prefix="burst-", destination=DESTINATION, due_in=-9)
+    fill_outbox(fifo.database, 1, state="SCHEDULED", groups=1, prefix="other-", destination=DESTINATION, due_in=-1)
+    relay = fifo.process()
+    fifo.faults.on("send_batch", relay.stop, skip=9)
+    relay.run(remaining_seconds=600)
+    assert "other-0" in [one.message.group_id for one in fifo.queue.messages(fifo.queue_url)]
+    assert len(list(fifo.table.open_rows("SCHEDULED"))) == 600  # an ordinary event of the group would go before these
+
+
+@in_stores("postgres")
 @pytest.mark.medium
 def test_two_relays_send_a_burst_once_and_in_order(fifo):
     fill_outbox(fifo.database, 1500, state="SCHEDULED", groups=30, destination=DESTINATION, due_in=-1)

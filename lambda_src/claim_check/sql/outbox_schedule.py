@@ -22,6 +22,7 @@ _DUE: Final = """
 SELECT row.* FROM unnest(%(destinations)s::text[]) AS wanted (name), LATERAL (
   SELECT key, group_key, due_at, staged_at FROM claim_check.outbox
   WHERE state = 'SCHEDULED' AND destination = wanted.name AND due_at <= %(now)s
+    AND (group_key IS NULL OR group_key <> ALL(%(skipped)s::text[]))
   ORDER BY due_at, staged_at, key LIMIT {limit}
 ) AS row
 """
@@ -89,10 +90,10 @@ def overdue(database: Database, names: Sequence[str], now: float) -> tuple[int, 
     return count, earliest.timestamp() if earliest else math.inf
 
 
-def release(database: Database, names: Sequence[str], now: float) -> int:
+def release(database: Database, names: Sequence[str], now: float, skipped_groups: Sequence[str]) -> int:
     """Release up to `PORTION` due rows, and return how many."""
-    return len(database.execute(_RELEASE, _values(names, now)))
+    return len(database.execute(_RELEASE, _values(names, now, skipped_groups)))
 
 
-def _values(names: Sequence[str], now: float) -> dict[str, Any]:
-    return {"destinations": list(names), "now": to_time(now)}
+def _values(names: Sequence[str], now: float, skipped_groups: Sequence[str] = ()) -> dict[str, Any]:
+    return {"destinations": list(names), "now": to_time(now), "skipped": list(skipped_groups)}
