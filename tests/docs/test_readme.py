@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 import runpy
 import shutil
+import signal
 import subprocess
 import sys
 from functools import partial
@@ -16,10 +18,12 @@ from aws_cdk.assertions import Match, Template
 
 from claim_check import testing
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue
+from demo.waiting import wait_until
 from tests.support.examples import load
-from tests.support.pages import DOCS, EXAMPLES, ROOT
+from tests.support.pages import DOCS, EXAMPLES, ROOT, blocks
 
 PAGE = ROOT / "README.md"
+BASH = ("bash", "-ec")
 TEXT = PAGE.read_text(encoding="utf-8")
 
 
@@ -65,6 +69,48 @@ def test_a_test_can_import_the_handler_with_the_conftest(tmp_path: Path) -> None
     command = [sys.executable, "-m", "pytest", "-q", "test_handler.py"]
     done = subprocess.run(command, cwd=tmp_path, env={}, capture_output=True, text=True, check=False)
     assert "1 passed" in done.stdout, done.stdout
+
+
+@pytest.mark.integration
+@pytest.mark.slow
+def test_the_example_runs_as_shown_from_an_empty_folder(tmp_path: Path) -> None:
+    shown = [block.text for block in blocks() if block.page == PAGE]
+    start = next(index for index, text in enumerate(shown) if "def handle(" in text)
+    handler, app, first_shell, second_shell, publisher = shown[start : start + 5]
+    project, log = tmp_path / "project", tmp_path / "first shell"
+    (project / "sales").mkdir(parents=True)
+    for name, text in {"sales/handler.py": handler, "app.py": app, "publish.py": publisher}.items():
+        (project / name).write_text(text)
+    path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
+    shell = {"cwd": project, "env": os.environ | {"PATH": path, "COLUMNS": "200"}, "text": True}
+
+    def output_of(lines: str) -> str:
+        done = subprocess.run([*BASH, lines], **shell, capture_output=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    with (
+        log.open("w") as out,
+        subprocess.Popen([*BASH, first_shell], **shell, stdout=out, stderr=out, start_new_session=True) as up,
+    ):
+        try:
+            wait_until(lambda: "no_proxy" in log.read_text() or up.poll() is not None, what="local up", timeout=600)
+            assert up.poll() is None, log.read_text()
+            assert "completed" in output_of(second_shell).lower()
+            output_of(second_shell)
+            pasted = "\n".join(re.findall(r"^ *(?:unset|export) .*", log.read_text(), re.MULTILINE))
+            output_of(f"{pasted}\npython publish.py")
+            assert output_of(f"{pasted}\npython -c '{READ_TOTALS}'") == "195.75\n"
+        finally:
+            if up.poll() is None:
+                os.killpg(up.pid, signal.SIGTERM)
+
+
+READ_TOTALS = """
+import boto3
+(table,) = (table for table in boto3.resource("dynamodb").tables.all() if "Totals" in table.name)
+print(*(row["amount"] for row in table.scan()["Items"]))
+"""
 
 
 def test_every_example_stack_is_listed() -> None:
