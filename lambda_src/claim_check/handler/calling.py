@@ -289,7 +289,7 @@ def blocking(
         unit = find_unit(arguments[-1]) if arguments else None  # other callbacks, such as decoders, get no transaction
         deadline = unit.deadline if unit else None
         try:
-            with unit.as_current() if unit else nullcontext():
+            with unit.as_current(arguments[-1]) if unit else nullcontext():
                 result = _finished(handler(*fit(arguments)), function, deadline, in_iterators=in_iterators)
         except AttributeError as error:
             if error.name in _LAMBDA_CONTEXT and any(error.obj is argument for argument in arguments):

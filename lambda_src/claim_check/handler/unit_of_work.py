@@ -79,10 +79,6 @@ class UnitOfWork(ABC):
         state: _State = self._attachments[kind]
         return state
 
-    def is_behind(self, value: object) -> bool:
-        """Whether a value is this unit's ``tx``. Unlike `find_unit`, it can't make a lazy object evaluate itself."""
-        return inspect.getattr_static(value, "_unit", None) is self
-
     # --- Committing -------------------------------------------------------------------------------------------------
 
     @abstractmethod
@@ -110,9 +106,9 @@ class UnitOfWork(ABC):
             raise call.progress.failure
 
     @contextmanager
-    def as_current(self) -> Iterator[None]:
-        """Make this the `current_unit` in the block, and raise any refusal that the block swallows."""
-        token = _current.set(self)
+    def as_current(self, tx: object) -> Iterator[None]:
+        """Make this the `current_unit` in a block that receives ``tx``, and raise any refusal that it swallows."""
+        token = _current.set((self, tx))
         try:
             yield
         finally:
@@ -247,12 +243,19 @@ def find_unit(value: object) -> UnitOfWork | None:
     return unit if isinstance(unit, UnitOfWork) else None
 
 
-_current: Final[ContextVar[UnitOfWork | None]] = ContextVar("the transaction of a handler", default=None)
+_current: Final[ContextVar[tuple[UnitOfWork | None, object]]] = ContextVar("a handler's tx", default=(None, None))
+"""The running function's unit, and the ``tx`` that it received, which may be the application's proxy."""
 
 
 def current_unit() -> UnitOfWork | None:
     """Return the unit of the running handler or ``apply`` function, or None."""
-    return _current.get()
+    return _current.get()[0]
+
+
+def is_current_tx(value: object) -> bool:
+    """Whether a value is the running function's ``tx``. Unlike `find_unit`, this never evaluates a lazy object."""
+    unit, tx = _current.get()
+    return unit is not None and (value is tx or inspect.getattr_static(value, "_unit", None) is unit)
 
 
 # --- Rejecting a write ----------------------------------------------------------------------------------------------
@@ -263,7 +266,7 @@ def refuse(error: Exception, unit: UnitOfWork | None = None) -> NoReturn:
 
     By default, that's the `current_unit`. Without one, this only raises.
     """
-    unit = unit or _current.get()
+    unit = unit or current_unit()
     if unit is not None and unit.first_refusal is None:
         unit.first_refusal = error
     raise error

@@ -13,7 +13,7 @@ from types import CoroutineType, FrameType
 from typing import Any, Final
 
 from claim_check.errors import InvalidSetting
-from claim_check.handler.unit_of_work import current_unit, refuse
+from claim_check.handler.unit_of_work import is_current_tx, refuse
 
 _HOOK: Final = "_warn_unawaited_coroutine"
 _NOT_AWAITED: Final = (
@@ -36,10 +36,7 @@ def watch_for_forgotten_awaits() -> None:
 
 
 def _takes_current_transaction(frame: FrameType | None) -> bool:
-    unit = current_unit()
-    if frame is None or unit is None:
-        return False
-    return any(unit.is_behind(value) for value in frame.f_locals.values())
+    return frame is not None and any(map(is_current_tx, frame.f_locals.values()))
 
 
 def _discards_result_of_call(frame: FrameType) -> bool:

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import pytest
 
-from claim_check import Table
+from claim_check import Router, Table
 from claim_check.testing import run
 
 ROWS = Table("rows", partition_key="id")
@@ -27,8 +27,21 @@ async def forget_await_in_closure(_message, tx):
     save()
 
 
+def forget_await_behind_proxy(message, tx):
+    class Proxy:
+        def __getattr__(self, name):
+            return getattr(tx, name)
+
+    router = Router()
+    router.on(message.event_type)(forget_await)
+    router(message, Proxy())
+
+
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-@pytest.mark.parametrize("handler", [forget_await, forget_await_in_closure, lambda _, tx: tx.load([1], forget_await)])
+@pytest.mark.parametrize(
+    "handler",
+    [forget_await, forget_await_in_closure, forget_await_behind_proxy, lambda _, tx: tx.load([1], forget_await)],
+)
 def test_a_forgotten_await_fails_the_attempt(handler):
     result = run(handler, max_attempts=1)
     assert (result.dead_lettered, "called without await" in str(result.error)) == ("HandlerFailed", True)
