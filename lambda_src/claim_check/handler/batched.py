@@ -1,7 +1,7 @@
 """Collects the items of concurrent messages, and passes them to one call of the application's function.
 
 The protocol doesn't change. Each message keeps its own thread, lease, deadline, and transaction, and its handler merely
-waits for the call. The first message in a batch waits for the others, and then makes the call on its own thread.
+waits for the call. The first message in a batch waits for the others, and then has the call made.
 
 It waits with a timer, not a barrier, because a message that needs a waiting one's memory or row lock would never
 arrive. The timer counts ticks, which don't add up while the process is frozen, and go on if a test freezes the clock.
@@ -14,12 +14,13 @@ import inspect
 import sys
 import threading
 from collections.abc import Callable, Sequence
-from contextvars import Context
+from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from functools import wraps
 from typing import Any, Final, Protocol, TypeVar, overload
 
 from claim_check.errors import BatchFailed, InvalidSetting, RetryLater, Unavailable
+from claim_check.handler.libraries import close_django_connections
 from claim_check.private_apis.frames import last_line, own_line, type_name
 from claim_check.private_apis.own_code import OwnCode
 from claim_check.runtime import PerProcess
@@ -77,8 +78,9 @@ def batched(*, size: int) -> _Decorator:
     5 seconds. The pipeline's ``concurrent_records`` limits how many messages can join. Outside a pipeline's handler,
     and on a thread that doesn't have the handler's context variables, each item is sent at once.
 
-    The function can run on several threads at a time, and sees none of the handlers' context variables. In an async
-    handler, call it with ``await asyncio.to_thread(index, document)``.
+    The function can run on several threads at a time, and sees none of the handlers' context variables. For several
+    items, it gets a new thread, so it must commit its own writes. In an async handler, call it with
+    ``await asyncio.to_thread(index, document)``.
 
     Args:
         size: The maximum number of items in one call.
@@ -206,11 +208,32 @@ class _Collector:
                 _wait_for_others(batch, permit)
             finally:
                 self._latest.get().close(batch)
-            self._send(batch.entries)
+            if len(batch.entries) == 1:
+                self._send(batch.entries)
+            else:
+                self._send_on_new_thread(batch.entries)
         except BaseException as error:
             for entry in batch.entries:
                 entry.finish(self._shared(error, len(batch.entries)))
             raise
+
+    def _send_on_new_thread(self, entries: list[_Entry]) -> None:
+        """Keep the call out of this thread's ORM transaction, whose rollback would lose the other messages' items."""
+        errors: list[BaseException] = []
+
+        def send() -> None:
+            try:
+                self._send(entries)
+            except BaseException as error:  # noqa: BLE001 - it's raised below
+                errors.append(error)
+            finally:
+                close_django_connections()
+
+        thread = threading.Thread(target=copy_context().run, args=[send], name="batched", daemon=True)
+        thread.start()
+        thread.join()
+        if errors:
+            raise errors[0]
 
     def _send(self, entries: list[_Entry]) -> None:
         """Leave out overdue items, which a thread that Lambda froze would otherwise write over newer data."""

@@ -190,6 +190,22 @@ def test_the_function_has_the_decimal_settings_but_no_messages_variables():
         assert [row["result"] for row in run_batch(handle, events(2), batch_size=2).rows(SENT)] == [[None, 9]] * 2
 
 
+def test_a_shared_call_is_not_rolled_back_with_one_handlers_transaction(joined):
+    session, stored = threading.local(), []  # as Django and SQLAlchemy's scoped_session keep their connections
+    api = Api(lambda items: getattr(session, "uncommitted", stored).extend(items))
+
+    def handle(message):
+        wait_for(lambda: joined or message.message_id == "e00", "the first message has joined")
+        session.uncommitted = []
+        api.send(message.message_id)
+        if message.message_id == "e00":
+            raise PermanentError
+        stored.extend(session.uncommitted)
+
+    assert list(run_batch(handle, events(3), batch_size=3).dead_letters) == ["e00"]
+    assert {"e01", "e02"} <= set(stored)
+
+
 # --- Failures -------------------------------------------------------------------------------------------------------
 
 
