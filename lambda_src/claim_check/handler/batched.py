@@ -71,8 +71,8 @@ def batched(*, size: int) -> _Decorator:
     item's result. If that's an exception, it's raised in the handler.
 
     If the function itself raises an error for several items, their handlers get a `claim_check.errors.BatchFailed`
-    instead, which is retried. `RetryLater` and `Unavailable` reach them unchanged. From a message's third attempt, and
-    on its last, its item is sent alone.
+    instead, which is retried. `RetryLater` and `Unavailable` reach them unchanged. From a message's third attempt or
+    sixth receive, and on its last, its item is sent alone.
 
     A batch is sent when it's full, when no other message can join it, when none has for 0.2 seconds, or after at most
     5 seconds. The pipeline's ``concurrent_records`` limits how many messages can join. Outside a pipeline's handler,

@@ -263,6 +263,13 @@ def test_an_outage_uses_no_attempts_and_keeps_the_batch_together(error):
     assert api.sizes == [6] * 5
 
 
+@pytest.mark.parametrize("seconds, receives", [(60, 12), (60, 3), (36_000, None)])
+def test_an_item_that_makes_the_function_wait_dead_letters_no_other(seconds, receives):
+    api = Api(raising(RetryLater("not ready", seconds=seconds, waiting=True)))
+    result = run_batch(api.handle, events(6), batch_size=6, max_receive_count=receives)
+    assert (result.dead_letters, len(result.rows(SENT))) == ({"e03": "Waiting"}, 5)
+
+
 def test_after_a_crash_in_the_call_every_message_completes():
     api = Api(lambda items: raising(Crash())(items) if len(api.calls) == 1 else None)
     result = run_batch(api.handle, events(6), batch_size=6)
