@@ -247,6 +247,12 @@ def test_a_file_payload_can_be_staged_and_is_recognized_when_repeated(world: Out
                 outbox.stage(event_of("o-1", payload=path, content_type="application/pdf"), tx)
 
 
+def test_staging_logs_only_at_debug_level(world: OutboxWorld) -> None:
+    world.stage("o-1")
+    assert world.telemetry.events() == world.telemetry.events("debug")
+    assert "staged" in world.telemetry.events()
+
+
 def test_logs_contain_no_object_key_or_payload(world: OutboxWorld) -> None:
     world.stage("o-1", content=b"very secret", content_type="text/plain")
     world.queue.refuse_entries[world.row("o-1").body or ""] = (1, True)
