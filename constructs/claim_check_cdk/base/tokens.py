@@ -34,17 +34,6 @@ def is_token(value: object) -> bool:
     return isinstance(value, int | float) and value < -_LEAST_NUMBER_TOKEN and Token.is_unresolved(value)
 
 
-def is_list_token(value: object) -> bool:
-    """Return whether a list is a token, such as a parameter's ``value_as_list``."""
-    return (
-        isinstance(value, list)
-        and len(value) == 1
-        and isinstance(value[0], str)
-        and Token.is_unresolved(value)
-        and not is_token(value[0])
-    )
-
-
 def tokens_in(text: str) -> list[str]:
     return _TEXT_TOKEN.findall(text)
 
