@@ -22,6 +22,7 @@ from claim_check_cdk.buckets.bucket_policies import (
     payload_prefixes,
     refuse_unconditional_writes,
 )
+from claim_check_cdk.buckets.cold_storage import use_cold_storage
 from claim_check_cdk.policies.grants import grant_queue, with_key
 from claim_check_cdk.queues.queue_arguments import (
     QueueArguments,
@@ -73,5 +74,6 @@ __all__ = [
     "receives_for_outage",
     "refuse_unconditional_writes",
     "shared_facts",
+    "use_cold_storage",
     "with_key",
 ]

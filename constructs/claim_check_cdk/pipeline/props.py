@@ -35,6 +35,10 @@ class EventProps(TypedDict, total=False):
     bucket: PipelineBucket | s3.IBucket | None
     """Where payloads are stored: a `PayloadBucket` shared with other pipelines, or any existing bucket. By default, the
     pipeline creates one."""
+    cold_storage: Annotated[bool, Default(value=True)]
+    """Whether payloads over 2 MiB move to Glacier Instant Retrieval, where that saves money, once only a redrive or a
+    rerun can read them. Pass False if you often read old payloads, or delete them early. That applies to the whole
+    bucket, even a shared one."""
     inbox: PipelineInbox | dynamodb.ITable | None
     """Where the state of each event is recorded: a shared `InboxTable`, or any DynamoDB table whose only key is the
     string ``pk``. By default, the pipeline creates one."""

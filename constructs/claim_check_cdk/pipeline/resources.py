@@ -10,6 +10,7 @@ from constructs import Construct
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.records import record
 from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.buckets.existing_bucket import ExistingPayloadBucket
 from claim_check_cdk.buckets.payload_bucket import PayloadBucket
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
@@ -39,6 +40,8 @@ def make_resources(consumer: QueueConsumer, props: PipelineProps, service: str, 
     pipeline = consumer.scope
     Registry.of(pipeline).queue_services[consumer.queue.queue.node.path] = service
     bucket = _make_bucket(pipeline, props)
+    if not props["cold_storage"]:
+        shared_facts(pipeline, "no cold storage").add(bucket.bucket, pipeline)
     if props.get("encryption_key") is not None and isinstance(bucket, PayloadBucket):
         record(bucket, PayloadHolder(bucket, bucket.bucket))
     given = props.get("store") or props.get("inbox")

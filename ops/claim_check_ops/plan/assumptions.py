@@ -8,7 +8,7 @@ import json
 from pathlib import Path
 from typing import Any, Final
 
-from claim_check.spec.limits import DEFAULT_MEMORY_MIB
+from claim_check.spec.limits import DEFAULT_MEMORY_MIB, MIB
 
 # --- AWS ------------------------------------------------------------------------------------------------------------
 
@@ -18,6 +18,9 @@ MONTH_SECONDS: Final = 730 * 3600
 
 EXPIRY_DELAY_DAYS: Final = 0.5
 """The average extra storage time, because S3 rounds an object's expiration up to the next midnight."""
+
+BILLED_COLD_DAYS: Final = 90
+"""The least time for which S3 bills an object in Glacier Instant Retrieval."""
 
 ITEM_OVERHEAD_BYTES: Final = 100
 """The overhead that DynamoDB adds to each item's size when it bills storage."""
@@ -58,6 +61,18 @@ SHORT_RETENTION_DAYS: Final = 7
 
 SHORT_TOPIC_RETENTION_DAYS: Final = 44
 """The equivalent of `SHORT_RETENTION_DAYS` if SNS delivers the messages."""
+
+COLD_ABOVE_BYTES: Final = 2 * MIB
+"""Only larger payloads move to Glacier Instant Retrieval."""
+
+COLD_AFTER_DAYS: Final = 6
+"""The age at which they move by default."""
+
+TOPIC_COLD_AFTER_DAYS: Final = 43
+"""The equivalent of `COLD_AFTER_DAYS` if SNS delivers the messages."""
+
+LEAST_COLD_DAYS: Final = 32
+"""They move only if at least this many days remain until they expire."""
 
 # --- What the library does ------------------------------------------------------------------------------------------
 

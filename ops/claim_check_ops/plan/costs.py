@@ -24,13 +24,12 @@ _MAX_BATCHING_SECONDS: Final = 300
 def costs(work: Workload) -> dict[str, float]:
     """Return the steady-state cost per message in USD, by service, without free tiers or discounts."""
     usd = AWS["usd"]
-    stored = gb_months(work.in_s3 * work.object_bytes, work.retention_days + assumed.EXPIRY_DELAY_DAYS)
     gb_seconds = work.invocation_seconds(work.batch) * assumed.MEMORY_MIB / KIB
     invocations = work.consumers / work.batch
     batch_log_bytes = assumed.PLATFORM_LOG_BYTES + assumed.INVOCATION_LOG_BYTES + work.in_s3 * assumed.CLAIM_LOG_BYTES
     log_bytes = assumed.PUBLISH_LOG_BYTES + invocations * batch_log_bytes
     return {
-        "S3 storage": stored * usd["S3 GB-month"],
+        "S3 storage": work.in_s3 * _storage(work),
         "S3 requests": units.puts(work) * usd["S3 PUT or LIST"] + work.consumers * units.gets(work) * usd["S3 GET"],
         "SQS and SNS": _messaging(work),
         "Lambda": invocations * (usd["Lambda request"] + gb_seconds * usd["Lambda GB-second"]),
@@ -40,6 +39,20 @@ def costs(work: Workload) -> dict[str, float]:
         "X-Ray": work.consumers * units.traces(work) * usd["X-Ray trace"],
         "alarms and metrics": _monitoring_per_month(work) / (work.rate * MONTH_SECONDS),
     }
+
+
+def _storage(work: Workload) -> float:
+    """Return the cost of keeping one payload, including its move to Glacier Instant Retrieval."""
+    usd: dict[str, float] = AWS["usd"]
+    moved_at = work.cold_after_days
+    standard_days = (moved_at or work.retention_days) + assumed.EXPIRY_DELAY_DAYS
+    standard = gb_months(work.object_bytes, standard_days) * usd["S3 GB-month"]
+    if moved_at is None:
+        return standard
+    cold = gb_months(work.object_bytes, max(work.retention_days - moved_at, assumed.BILLED_COLD_DAYS))
+    return (
+        standard + cold * usd["S3 Glacier Instant Retrieval GB-month"] + usd["S3 Glacier Instant Retrieval transition"]
+    )
 
 
 def gb_months(size: float, days: float) -> float:

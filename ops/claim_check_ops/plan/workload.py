@@ -39,11 +39,19 @@ class Workload:
     publish_batch: int = 1
     full_batches: bool = False
     delay: float = 0
+    cold_storage: bool = True
 
     @property
     def outbox_days(self) -> int:
         """The days that an outbox adds to the retention: its ``max_delay``, and one for its own ``before_send``."""
         return 1 + int(self.delay // DAY_SECONDS) if self.delay else 0
+
+    @property
+    def cold_after_days(self) -> int | None:
+        """The age at which payloads move to Glacier Instant Retrieval, or None if they stay in S3 Standard."""
+        day = self.outbox_days + (assumed.COLD_AFTER_DAYS if self.consumers == 1 else assumed.TOPIC_COLD_AFTER_DAYS)
+        is_large = self.in_s3 and self.object_bytes > assumed.COLD_ABOVE_BYTES
+        return day if self.cold_storage and is_large and self.retention_days - day >= assumed.LEAST_COLD_DAYS else None
 
     @property
     def in_s3(self) -> float:

@@ -5,7 +5,7 @@ import time
 from collections import defaultdict
 from dataclasses import replace
 
-from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES
+from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES, MIB
 from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
 from claim_check_ops.operations.dlq.announcement import Stopped
 from claim_check_ops.operations.dlq.pace import Limit
@@ -15,7 +15,7 @@ from claim_check_ops.operations.dlq.redrive import Confirmed, ConfirmedPlanner
 from claim_check_ops.operations.dlq.sending import WINDOW, Redrive, RedriveOptions
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import client, get_queue, listed
-from tests.aws.checks.claims import publish_false_claim
+from tests.aws.checks.claims import CLAIMED, publish_claim_to, publish_false_claim
 from tests.aws.deployed_app import sha256, unique
 from tests.aws.runner import Undecided, expect, needs_aws
 
@@ -58,6 +58,11 @@ def a_wrong_checksum_leads_to_no_write(app):
     tenant, row = publish_false_claim(app, stored=True)
     expect("outcome", (row.state, row.last_code), ("DEAD_LETTERED", "ChecksumMismatch"))
     expect("effects", app.effects(tenant), [])
+
+
+def a_payload_in_glacier_instant_retrieval_is_read_without_a_restore(app):
+    tenant, _ = publish_claim_to(app, CLAIMED, StorageClass="GLACIER_IR")
+    app.expect_effects(tenant, [sha256(CLAIMED)])
 
 
 def only_the_failed_message_of_a_batch_is_retried(app):
@@ -153,6 +158,9 @@ def a_previewed_redrive_accounts_for_each_message(app):
 def the_lifecycle_rule_keeps_payloads_for_39_days(app):
     rules = client("s3").get_bucket_lifecycle_configuration(Bucket=app.consumer("OneMessage").bucket)["Rules"]
     expect("days", [rule["Expiration"]["Days"] for rule in rules if _expires_payloads(rule)], [39])
+    moves = [(rule["Filter"], rule["Transitions"]) for rule in rules if "Transitions" in rule]
+    large = {"And": {"Prefix": PAYLOAD_PREFIX, "ObjectSizeGreaterThan": 2 * MIB}}
+    expect("transitions", moves, [(large, [{"Days": 6, "StorageClass": "GLACIER_IR"}])])
 
 
 @needs_aws  # the emulator doesn't turn logs into metrics

@@ -1,13 +1,22 @@
-"""A lifecycle rule that would remove a payload too early fails synthesis, however it got onto the bucket."""
+"""A lifecycle rule that would remove a payload too early fails synthesis, and large payloads move to cold storage."""
 
 import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_s3 as s3
+from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
 from claim_check.spec.object_keys import object_key
-from claim_check_cdk import ForeignMessages, MessageQueue, PayloadBucket
-from tests.support.templates import errors_of, new_stack, only, pipeline, without_function
+from claim_check_cdk import (
+    FifoOptions,
+    ForeignMessages,
+    MessageQueue,
+    Outbox,
+    PayloadBucket,
+    Reconciler,
+    RetentionTerms,
+)
+from tests.support.templates import all_warnings_of, errors_of, new_stack, only, pipeline, without_function
 
 ONE_DAY = cdk.Duration.days(1)
 
@@ -119,3 +128,146 @@ def test_a_plain_bucket_expires_only_the_keys_that_the_library_writes(is_wrapped
     (rule,) = only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
     assert (rule["Prefix"], rule["ExpirationInDays"]) == (prefix, 39)
     assert object_key(tenant_id="acme", event_type="Sold", idempotency_key="1", sha256="0" * 64).startswith(prefix)
+
+
+# --- Cold storage ---------------------------------------------------------------------------------------------------
+
+days = cdk.Duration.days
+TIERING = s3.Transition(storage_class=s3.StorageClass.INTELLIGENT_TIERING, transition_after=days(30))
+
+
+def rules_in(stack):
+    return only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
+
+
+def moved_and_expired(stack):
+    """Return the days on which large payloads move, if they do, and expire."""
+    rules = rules_in(stack)
+    moves = [rule["Transitions"][0]["TransitionInDays"] for rule in rules if rule.get("Id") == "move-large-payloads"]
+    return (*moves, rules[0]["ExpirationInDays"])
+
+
+@pytest.mark.medium(keep_every=3)
+@pytest.mark.parametrize(
+    "arguments, expected",
+    [
+        ({}, (6, 39)),
+        ({"fifo": FifoOptions(on_poison="dead-letter")}, (16, 59)),
+        ({"fifo": FifoOptions(on_poison="block")}, (31,)),
+        ({"retention_terms": RetentionTerms(triage=days(0))}, (6, 38)),
+        ({"retention_terms": RetentionTerms(triage=days(0)), "retention": days(3)}, (36,)),
+        ({"retention_terms": RetentionTerms(audit=days(1))}, (40,)),
+        ({"cold_storage": False}, (39,)),
+    ],
+)
+def test_large_payloads_move_after_their_first_delivery_if_32_days_remain(arguments, expected):
+    stack = new_stack()
+    without_function(stack, **arguments)
+    assert moved_and_expired(stack) == expected
+
+
+def with_topic(stack, first):
+    first.subscribe(sns.Topic(stack, "Topic"))
+
+
+def with_outbox(stack, first):
+    Outbox(stack, "Outbox", destinations={"first": first})
+
+
+def with_delays(stack, first):
+    Outbox(stack, "Outbox", destinations={"first": first}, max_delay=days(30))
+
+
+def with_delays_through_a_topic(stack, first):
+    topic = sns.Topic(stack, "Topic")
+    Outbox(stack, "Outbox", destinations={"first": first}, max_delay=days(30)).add_destination(
+        "all", first, topic=topic
+    )
+    first.subscribe(topic)
+
+
+def with_slow_queue(stack, first):
+    """The latest first delivery, and the longest plan, belong to different queues."""
+    first.bucket.retain_for(first.queue, terms=RetentionTerms(redrive_rounds=2))
+    without_function(stack, "Second", bucket=first.bucket, retention=days(10))
+
+
+def with_slow_foreign_reader(stack, first):
+    first.bucket.retain_for(first.queue, terms=RetentionTerms(redrive_rounds=2))
+    foreign = ForeignMessages(tenant_id="acme", event_type="Sent", buckets=[first.bucket.bucket])
+    without_function(
+        stack, "Second", bucket=s3.Bucket.from_bucket_name(stack, "Own", "own"), retention=days(10), foreign=foreign
+    )
+
+
+def with_reconciler(stack, first):
+    Reconciler(stack, "Reconciler", bucket=first.bucket, consumers=[first])
+
+
+def with_keep_completed(stack, first):
+    Reconciler(stack, "Reconciler", bucket=first.bucket, consumers=[first], keep_completed=days(7))
+
+
+def with_sharer_that_opts_out(stack, first):
+    without_function(stack, "Second", bucket=first.bucket, cold_storage=False)
+
+
+def with_own_transition(_stack, first):
+    first.bucket.bucket.add_lifecycle_rule(transitions=[TIERING])
+
+
+def with_overridden_transition(_stack, first):
+    move = [{"StorageClass": "STANDARD_IA", "TransitionInDays": 30}]
+    first.bucket.bucket.node.default_child.add_property_override("LifecycleConfiguration.Rules.0.Transitions", move)
+
+
+def with_overridden_expiry(_stack, first):
+    first.bucket.bucket.node.default_child.add_property_override("LifecycleConfiguration.Rules.0.ExpirationInDays", 99)
+
+
+@pytest.mark.medium(keep_every=4)
+@pytest.mark.parametrize(
+    "extend, expected",
+    [
+        (with_topic, (43, 113)),
+        (with_outbox, (7, 40)),
+        (with_delays, (37, 70)),
+        (with_delays_through_a_topic, (74, 144)),
+        (with_slow_queue, (12, 57)),
+        (with_slow_foreign_reader, (12, 57)),
+        (with_reconciler, (6, 39)),
+        (with_keep_completed, (39,)),
+        (with_sharer_that_opts_out, (39,)),
+        (with_own_transition, (39,)),
+        (with_overridden_transition, (39,)),
+        (with_overridden_expiry, (99,)),
+    ],
+)
+def test_the_move_follows_what_the_app_adds_to_the_pipeline(extend, expected):
+    stack = new_stack()
+    extend(stack, without_function(stack))
+    assert moved_and_expired(stack) == expected
+
+
+@pytest.mark.parametrize("arguments", [{"cold_storage": False}, {"expiration": days(39)}])
+def test_a_payload_buckets_own_arguments_prevent_the_move(arguments):
+    stack = new_stack()
+    payloads(stack, **arguments)
+    assert moved_and_expired(stack) == (39,)
+
+
+def test_the_move_comes_after_a_rule_that_an_override_appends_and_causes_no_finding():
+    stack = new_stack()
+    own = {"Id": "own", "Status": "Enabled", "Prefix": "reports/", "ExpirationInDays": 1}
+    payloads(stack).node.default_child.add_property_override("LifecycleConfiguration.Rules.3", own)
+    *_, appended, move = rules_in(stack)
+    assert (appended, move["Id"], all_warnings_of(stack)) == (own, "move-large-payloads", [])
+
+
+def test_turning_the_move_off_updates_a_nested_stack():
+    def template_url(**arguments):
+        stack = new_stack()
+        payloads(cdk.NestedStack(stack, "Nested"), **arguments)
+        return only(Template.from_stack(stack), "AWS::CloudFormation::Stack")["TemplateURL"]
+
+    assert template_url() != template_url(cold_storage=False)

@@ -235,6 +235,13 @@ def test_lifecycle_rules_are_computed_from_the_queues_retention_plan(sample: Sam
             "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1},
             "Status": "Enabled",
         },
+        "move-large-payloads": {
+            "Id": "move-large-payloads",
+            "Prefix": "payloads/",
+            "ObjectSizeGreaterThan": 2 * 1024**2,
+            "Transitions": [{"StorageClass": "GLACIER_IR", "TransitionInDays": 6}],
+            "Status": "Enabled",
+        },
     }
 
 

@@ -590,7 +590,7 @@ def test_the_documented_retention_periods_match_the_constructs() -> None:
         (found,) = (one for key, one in resources(template, kind).items() if re.fullmatch(f"{name}[0-9A-F]{{8}}", key))
         return found
 
-    payloads, direct, unfinished = one("AWS::S3::Bucket", "PipelineBucket")["LifecycleConfiguration"]["Rules"]
+    payloads, direct, unfinished, *_ = one("AWS::S3::Bucket", "PipelineBucket")["LifecycleConfiguration"]["Rules"]
     archive = one("AWS::S3::Bucket", "ArchiveBucket")["LifecycleConfiguration"]["Rules"]
     variables = one("AWS::Lambda::Function", "PipelineConsumer.*")["Environment"]["Variables"]
     (logs,) = {one["RetentionInDays"] for one in resources(template, "AWS::Logs::LogGroup").values()}

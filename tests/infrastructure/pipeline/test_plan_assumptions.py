@@ -7,13 +7,15 @@ import json
 import pytest
 from aws_cdk import Duration
 from aws_cdk import aws_sns as sns
+from aws_cdk.assertions import Template
 from typer.testing import CliRunner
 
 from claim_check_cdk import ClaimCheckPipeline, Outbox, RetentionTerms
+from claim_check_cdk.buckets.cold_storage import LEAST_COLD_DAYS
 from claim_check_ops.cli import app
 from claim_check_ops.plan import assumptions as assumed
 from docs import generate_costs
-from tests.support.templates import make_stack
+from tests.support.templates import make_stack, only
 
 
 def test_the_assumed_alarm_cost_matches_a_default_pipeline() -> None:
@@ -42,3 +44,19 @@ def test_the_assumed_retention_with_a_delay_matches_an_outboxs_destination(hours
     Outbox(stack, "Outbox", destinations={"reminders": pipeline}, max_delay=Duration.hours(hours))
     printed = CliRunner().invoke(app, ["plan", "--json", "--rate", "1", "--delay", f"{hours}h"]).stdout
     assert json.loads(printed)["retentionDays"] == pipeline.bucket.retention_plan().days  # type: ignore[attr-defined]
+
+
+@pytest.mark.parametrize("consumers, hours", [(1, 0), (1, 36), (2, 0)])
+def test_the_assumed_move_to_cold_storage_matches_the_lifecycle_rule(consumers: int, hours: int) -> None:
+    stack = make_stack()
+    pipeline = ClaimCheckPipeline(stack, "Videos")
+    options = ["--rate", "1", "--payload", "10MB", "--consumers", str(consumers)]
+    if consumers > 1:
+        pipeline.subscribe(sns.Topic(stack, "Topic"))
+    if hours:
+        Outbox(stack, "Outbox", destinations={"videos": pipeline}, max_delay=Duration.hours(hours))
+        options += ["--delay", f"{hours}h"]
+    rule = only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"][-1]
+    planned = json.loads(CliRunner().invoke(app, ["plan", "--json", *options]).stdout)
+    assert planned["coldAfterDays"] == rule["Transitions"][0]["TransitionInDays"]
+    assert (rule["ObjectSizeGreaterThan"], LEAST_COLD_DAYS) == (assumed.COLD_ABOVE_BYTES, assumed.LEAST_COLD_DAYS)

@@ -30,13 +30,35 @@ def test_small_payloads_go_to_s3_by_default_only_behind_a_topic(options: str, sh
 
 
 def test_costs_of_one_gib_payloads_match_a_manual_calculation() -> None:
-    found = planned("--rate 0.5 --payload 1GiB --retention-days 73")
+    found = planned("--rate 0.5 --payload 1GiB --retention-days 73 --no-cold-storage")
     assert found["messagesPerMonth"] == 1_314_000
     assert found["usdPerMillionMessages"]["S3 storage"] == pytest.approx(1e6 * 73.5 * 24 / 730 * 0.023)
     assert found["usdPerMillionMessages"]["S3 requests"] == pytest.approx((2 + 64) * 5 + 128 * 0.4), "parts, ranges"
     for costs in (found["usdPerMonth"], found["usdPerMillionMessages"]):
         assert costs.pop("total") == pytest.approx(sum(costs.values()), abs=0.05)
     assert found["storedBytes"] == 0.5 * 73 * 86_400 * 1024**3
+
+
+@pytest.mark.parametrize("retention, billed_days", [(39, 90), (106, 100)])
+def test_cold_storage_costs_a_move_and_at_least_90_days(retention: int, billed_days: int) -> None:
+    found = planned(f"--rate 0.5 --payload 1GiB --retention-days {retention}")
+    stored = (6.5 * 0.023 + billed_days * 0.004) * 24 / 730
+    assert found["usdPerMillionMessages"]["S3 storage"] == pytest.approx(1e6 * stored + 20, abs=0.01)
+
+
+@pytest.mark.parametrize(
+    "options, day",
+    [
+        ("--payload 2049KiB --retention-days 38", 6),
+        ("--payload 2MiB", None),
+        ("--payload 10MB --compression-ratio 5", None),
+        ("--payload 10MB --retention-days 37", None),
+    ],
+)
+def test_payloads_move_to_cold_storage_only_where_it_saves_money(options: str, day: int | None) -> None:
+    found, standard = (planned(f"--rate 1 {options} {flag}") for flag in ("", "--no-cold-storage"))
+    assert found["coldAfterDays"] == day
+    assert (found["usdPerMonth"]["total"] < standard["usdPerMonth"]["total"]) == (day is not None)
 
 
 @pytest.mark.parametrize("memory_mib, gets", [(512, 1), (1024, 4)])
