@@ -3,11 +3,13 @@
 import time
 from datetime import UTC, datetime
 
-from freezegun import freeze_time
+from freezegun import configure, freeze_time
 from pydantic import AwareDatetime, BaseModel
 
 from claim_check import RetryLater
 from claim_check.testing import run
+
+configure(extend_ignore_list=["aws_cdk"])  # or, after a template test, freezing would load every CDK module
 
 
 class Report(BaseModel):

@@ -10,6 +10,7 @@ from unittest.mock import ANY
 
 import pytest
 
+from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ErrorCode, InvalidPayload, LostLease, Unavailable, UnsupportedVersion, WorkerStopped
 from claim_check.inbox import HeldLease, Inbox, InboxRow, Lease, Position, Verdict
 from claim_check.inbox.kept_messages import encode_copy, shorten
@@ -299,7 +300,8 @@ def test_the_in_memory_lease_is_unchanged_when_a_commit_or_a_lease_renewal_is_re
     row = row_of()
     held = HeldLease(world.inbox(), lease_of(store(world, row)))
     world.table.refuse_write = 0
-    assert (held.advance([ANY], Position(1, 1, "d")), held.lease.row) == (0, row)
+    write = TableWrite("delete", "orders", {"id": "o-1"})
+    assert (held.advance([write], Position(1, 1, "d")), held.lease.row) == (0, row)
     store(world, replace(row, state="COMPLETED"))
     held.extend(500)
     assert held.lease.row == row
