@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from enum import Enum, auto
 from typing import Final
+from uuid import uuid4
 
 from aws_cdk import Annotations
 from constructs import IConstruct
@@ -64,24 +65,21 @@ def annotate(construct: IConstruct, finding_id: str, text: str, severity: Severi
     The CDK can't acknowledge an error, so it's added as a warning. Fail synthesis with `unless_acknowledged`.
     """
     severity = severity or severity_of(finding_id)
-    annotations = Annotations.of(construct)
-    add = annotations.add_info_v2 if severity is Severity.INFO else annotations.add_warning_v2
-    add(f"claim-check:{finding_id}", text)
+    # The CDK applies an earlier acknowledgment on the app only to the app itself, where no message is shown.
+    app = app_of(construct)
+    count = len(app.node.metadata)
+    Annotations.of(app).add_info_v2(f"claim-check:{finding_id}", uuid4().hex)
+    if len(app.node.metadata) > count:
+        annotations = Annotations.of(construct)
+        add = annotations.add_info_v2 if severity is Severity.INFO else annotations.add_warning_v2
+        add(f"claim-check:{finding_id}", text)
     return severity
 
 
 def unless_acknowledged(construct: IConstruct, finding_id: str, text: str) -> list[str]:
     """Return the message for an annotated error, or none if it has been acknowledged, before or afterward.
 
-    The CDK can't say whether an ID is acknowledged, but it leaves an acknowledged warning out of the metadata. An
-    earlier acknowledgment on the app counts only for the app itself, so that is asked separately.
+    The CDK can't say whether an ID is acknowledged, but it leaves an acknowledged warning out of the metadata.
     """
     message = f"{text} [ack: claim-check:{finding_id}]"
-
-    def has_warning(scope: IConstruct) -> bool:
-        return any(entry.data == message for entry in scope.node.metadata)
-
-    if not has_warning(construct):
-        return []
-    annotate(construct.node.root, finding_id, text, Severity.WARNING)
-    return [message] if has_warning(construct.node.root) else []
+    return [message] if any(entry.data == message for entry in construct.node.metadata) else []

@@ -63,6 +63,7 @@ def test_an_acknowledgment_accepts_an_error_wherever_and_whenever_it_is_made(rep
     for step in steps if is_early else reversed(steps):
         step()
     assert all_errors_of(stack) == []
+    assert rules_of(stack) == set()
 
 
 def test_a_rule_fails_its_own_stage_for_a_construct_that_has_been_synthesized_with_another():
