@@ -32,10 +32,11 @@ def _first_cold_day(keeper: Any) -> int | None:
 def _add_rule(keeper: Any, bucket: Resource | None) -> None:
     """Append the rule, unless the app has changed the expiry or has its own transitions, even by an override."""
     day = _first_cold_day(keeper)
-    match day and bucket and bucket.body["Properties"].get("LifecycleConfiguration"):
-        case {"Rules": [{"ExpirationInDays": days}, *_] as rules} if days == keeper.retention_plan().days:
+    plan = keeper.retention_plan()
+    match day and plan and bucket and bucket.body["Properties"].get("LifecycleConfiguration"):
+        case {"Rules": [{"ExpirationInDays": days}, *_] as rules} if days == plan.days:
             if days - day >= LEAST_COLD_DAYS and "StorageClass" not in str(rules):
                 move = {"StorageClass": "GLACIER_IR", "TransitionInDays": day}
-                large = {"Prefix": keeper.expiring_prefix, "ObjectSizeGreaterThan": COLD_ABOVE_BYTES}
+                large = {"Prefix": keeper.expiring_prefix, "ObjectSizeGreaterThan": str(COLD_ABOVE_BYTES)}
                 rule = {"Id": "move-large-payloads", "Status": "Enabled", **large, "Transitions": [move]}
                 keeper.bucket.node.default_child.add_property_override("LifecycleConfiguration.Rules", [*rules, rule])

@@ -264,6 +264,14 @@ def test_the_move_comes_after_a_rule_that_an_override_appends_and_causes_no_find
     assert (appended, move["Id"], all_warnings_of(stack)) == (own, "move-large-payloads", [])
 
 
+def test_a_payload_bucket_that_has_only_a_foreign_reader_asks_for_a_queue():
+    stack = new_stack()
+    foreign = ForeignMessages(tenant_id="acme", event_type="Sent", buckets=[PayloadBucket(stack, "Payloads").bucket])
+    without_function(stack, foreign=foreign)
+    with pytest.raises(RuntimeError, match="there is no queue to compute it from"):
+        Template.from_stack(stack)
+
+
 def test_turning_the_move_off_updates_a_nested_stack():
     def template_url(**arguments):
         stack = new_stack()

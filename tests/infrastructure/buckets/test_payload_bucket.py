@@ -238,7 +238,7 @@ def test_lifecycle_rules_are_computed_from_the_queues_retention_plan(sample: Sam
         "move-large-payloads": {
             "Id": "move-large-payloads",
             "Prefix": "payloads/",
-            "ObjectSizeGreaterThan": 2 * 1024**2,
+            "ObjectSizeGreaterThan": "2097152",  # The CDK warns of a number here.
             "Transitions": [{"StorageClass": "GLACIER_IR", "TransitionInDays": 6}],
             "Status": "Enabled",
         },

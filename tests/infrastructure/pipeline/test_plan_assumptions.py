@@ -59,4 +59,4 @@ def test_the_assumed_move_to_cold_storage_matches_the_lifecycle_rule(consumers: 
     rule = only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"][-1]
     planned = json.loads(CliRunner().invoke(app, ["plan", "--json", *options]).stdout)
     assert planned["coldAfterDays"] == rule["Transitions"][0]["TransitionInDays"]
-    assert (rule["ObjectSizeGreaterThan"], LEAST_COLD_DAYS) == (assumed.COLD_ABOVE_BYTES, assumed.LEAST_COLD_DAYS)
+    assert (int(rule["ObjectSizeGreaterThan"]), LEAST_COLD_DAYS) == (assumed.COLD_ABOVE_BYTES, assumed.LEAST_COLD_DAYS)
