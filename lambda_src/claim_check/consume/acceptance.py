@@ -7,7 +7,7 @@ wrong media type.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.outcomes import Reading
 from claim_check.consume.reasons import reason_of
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from claim_check.foreign.decoder import Decoder, RawMessage, Translate
     from claim_check.messages.delivery import Delivery
     from claim_check.settings import ConsumerSettings, ForeignMessages
+
+_ADD_EVENT_TYPE: Final = "add it to the pipeline's event_types, deploy, and redrive"
 
 
 def read(
@@ -118,16 +120,19 @@ def _check_version(envelope: Envelope, settings: ConsumerSettings) -> None:
         return
     versions = settings.event_types.get(envelope.event_type)
     if versions is None:
-        raise UnsupportedVersion(_not_accepted("eventType", settings))
+        raise UnsupportedVersion(_not_accepted("eventType", settings, fix=_ADD_EVENT_TYPE))
     if envelope.event_version not in versions:
         known = ", ".join(map(str, sorted(versions)))
-        raise UnsupportedVersion(f"eventVersion: {envelope.event_version} is unknown; this consumer reads {known}")
+        raise UnsupportedVersion(
+            f"eventVersion: {envelope.event_version} is unknown; this consumer reads {known}. "
+            f"Fix: once the handler supports it, {_ADD_EVENT_TYPE}"
+        )
 
 
-def _not_accepted(field: str, settings: ConsumerSettings) -> str:
-    problem = f"{field}: not accepted by consumer {settings.consumer}"
+def _not_accepted(field: str, settings: ConsumerSettings, *, fix: str) -> str:
+    problem = f"{field}: not accepted by consumer {settings.consumer}. Fix: {fix}"
     if settings.foreign and settings.foreign.id_field:
-        problem += ". Fix: if the message has none, set its default in ForeignMessages, and redrive it"
+        problem += ". If the message has none, set its default in ForeignMessages instead"
     return problem
 
 
@@ -142,7 +147,8 @@ def _check_age(envelope: Envelope, delivery: Delivery, ttl_seconds: int, runtime
 
 def _check_reference(envelope: Envelope, settings: ConsumerSettings) -> None:
     if settings.tenants and envelope.tenant_id not in settings.tenants:
-        raise UntrustedReference(_not_accepted("tenantId", settings))
+        fix = "unless the message might be forged, add its tenant to the pipeline's tenants, deploy, and redrive"
+        raise UntrustedReference(_not_accepted("tenantId", settings, fix=fix))
     claim = envelope.payload
     if isinstance(claim, Inline):
         return

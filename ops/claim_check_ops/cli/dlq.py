@@ -471,12 +471,15 @@ def _next_commands(dlq: DeadLetterQueue, step: Planned) -> Iterator[str]:
     if step.action != "stay":
         purpose = "To preview a redrive:" if step.action == "send" else f"It is obsolete: {step.text}. To remove it:"
         redriving = offer(purpose, suggest("dlq redrive", "--id", message.id))
+    elif step.needs_setting:
+        redriving = offer("After the deployment, preview a redrive:", suggest("dlq redrive", "--id", message.id))
     if replacing and redriving and message.has_invalid_payload:
         yield from (*replacing, REDRIVE_NEEDS_A_CHANGE, *redriving)
     else:
         yield from (*redriving, *replacing)
     if step.stays_for_good and is_readable:  # a deletion needs a backup
-        yield from offer("To preview deleting it:", suggest("dlq delete", "--id", message.id))
+        purpose = "If it doesn't belong here, preview deleting it:" if step.needs_setting else "To preview deleting it:"
+        yield from offer(purpose, suggest("dlq delete", "--id", message.id))
 
 
 def offer(purpose: str, command: str) -> list[str]:

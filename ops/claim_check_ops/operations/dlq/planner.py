@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final, Literal
 
 from claim_check.dead_letters.deadlines import Retentions
-from claim_check.errors import ErrorCode, InvalidSetting, ReadRefused, Stale
+from claim_check.errors import ErrorCode, InvalidSetting, ReadRefused, Stale, UnsupportedVersion, UntrustedReference
 from claim_check.inbox.rows import NEVER
 from claim_check.messages.delivery import queue_name
 from claim_check.messages.payload_kinds import PinnedClaim
@@ -70,8 +70,13 @@ class Planned:
 
     @property
     def stays_for_good(self) -> bool:
-        """Whether the consumer would reject the message in every redrive, so the operator may have to delete it."""
+        """Whether the consumer rejects the message as it is deployed now, so the operator may have to delete it."""
         return self.action == "stay" and (self.code == ErrorCode.CONFLICT or self.message.refusal is not None)
+
+    @property
+    def needs_setting(self) -> bool:
+        """Whether it stays until its event type or tenant is added to the pipeline's settings."""
+        return self.why.code in {Why.TYPE_NOT_LISTED, Why.TENANT_NOT_LISTED}
 
     @property
     def blocks_group(self) -> bool:
@@ -208,7 +213,7 @@ class RedrivePlanner:
         if message.is_conflict and not uploads.may_take_over(self._dlq.settings, message):
             return Note(Why.CONFLICT)
         if message.refusal is not None:
-            return Note(Why.REJECTED, error=message.refusal)
+            return self._why_rejected(message)
         if payload.state in _PAYLOAD_PROBLEMS:
             is_missing_file = payload.state == "missing" and message.of_files
             return Note(Why.FILE_MISSING if is_missing_file else _PAYLOAD_PROBLEMS[payload.state])
@@ -219,6 +224,15 @@ class RedrivePlanner:
         if message.claim is not None and left < needed:
             return Note(Why.EXPIRES_SOON, days_left=left / DAY_SECONDS, days=needed / DAY_SECONDS)
         return None
+
+    def _why_rejected(self, message: DeadLetteredMessage) -> Note[Why]:
+        if message.envelope is not None:
+            tenants = self._dlq.settings.tenants
+            if isinstance(message.refusal, UnsupportedVersion):  # after decoding, only event_types raises this
+                return Note(Why.TYPE_NOT_LISTED)
+            if isinstance(message.refusal, UntrustedReference) and tenants and message.tenant_id not in tenants:
+                return Note(Why.TENANT_NOT_LISTED)
+        return Note(Why.REJECTED, error=message.refusal)
 
     def _queued_seconds(self, destination: Queue) -> int:
         queues = {queue.arn: queue for queue in (destination, self.queue)}

@@ -530,8 +530,9 @@ def _check_file(dlq: DeadLetterQueue, file: Path, old: Envelope) -> None:
 def _check_accepted(dlq: DeadLetterQueue, delivery: Delivery, new: Envelope) -> None:
     try:
         check_content_type(new.payload.content_type, dlq.settings)
-    except UnsupportedContentType as error:
-        raise _cannot(Obstacle.UNSUPPORTED_TYPE, content_type=new.payload.content_type, error=error) from None
+    except UnsupportedContentType:
+        accepted = ", ".join(dlq.settings.content_types)
+        raise _cannot(Obstacle.UNSUPPORTED_TYPE, content_type=new.payload.content_type, accepted=accepted) from None
     if refusal := read(delivery, dlq.settings, dlq.runtime).error:
         raise _cannot(Obstacle.WOULD_BE_REJECTED, error=refusal)
     if isinstance(new.payload, Claim) and dlq.role.may_read(new.payload) is False:

@@ -18,7 +18,18 @@ from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import common_text, counted, format_duration, format_size
 
 REDRIVE_NEEDS_A_CHANGE: Final = "A redrive sends the same file, so it helps only after the handler has changed."
-_DEPEND_ON_SETTINGS: Final = frozenset({ErrorCode.INVALID_ENVELOPE, ErrorCode.UNTRUSTED_REFERENCE})
+_SETTINGS_TO_CHANGE: Final[Mapping[str, str]] = {
+    ErrorCode.INVALID_ENVELOPE: (
+        "To accept another producer's messages, change the consumer's ForeignMessages, deploy, and redrive."
+    ),
+    ErrorCode.UNSUPPORTED_VERSION: (
+        "To accept another event type or version, add it to the pipeline's event_types, deploy, and redrive."
+    ),
+    ErrorCode.UNTRUSTED_REFERENCE: (
+        "If a message might be forged, follow docs/runbook.md#untrustedreference. Otherwise, add its tenant to the "
+        "pipeline's tenants, or its payload's location to ForeignMessages, deploy, and redrive."
+    ),
+}
 PARTICIPLES: Final = {"redrive": "redriven", "rerun": "rerun"}
 
 
@@ -26,6 +37,8 @@ PARTICIPLES: Final = {"redrive": "redriven", "rerun": "rerun"}
 
 
 def why_it_stays(step: Planned) -> str:
+    if step.needs_setting:
+        return f"A setting must change first: {step.text}."
     return f"{'A redrive holds it back' if step.must_be_named else 'It cannot be redriven'}: {step.text}."
 
 
@@ -52,8 +65,8 @@ def group_facts(document: Document) -> Iterator[str]:
     if document["obsolete"]:
         yield f"A redrive sends nothing, and deletes the obsolete messages{why}."
         return
-    depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
-    if depends_on_settings:
+    changes = [change for code, change in _SETTINGS_TO_CHANGE.items() if code in document["why"]]
+    if changes:
         why = f" with the consumer's current settings{why}"
     days = document["redriveLeftDays"]
     is_too_late = document["canBeSentBack"] == "no" and ErrorCode.MISSING_PAYLOAD in document["why"]
@@ -62,8 +75,7 @@ def group_facts(document: Document) -> Iterator[str]:
         expiry = f" Retention ends in {format_duration(days * DAY_SECONDS)}."
     rest = f" The preview checks the other {document['unchecked']:,}." if document["unchecked"] else ""
     yield f"{_verdict(document)}{why}.{rest}{expiry}"
-    if depends_on_settings:
-        yield "To accept another producer's messages, change the consumer's ForeignMessages, deploy, and redrive."
+    yield from changes
 
 
 def _verdict(document: Document) -> str:

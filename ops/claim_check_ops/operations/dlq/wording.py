@@ -66,6 +66,19 @@ class Why(Code):
 
     # The message
     REJECTED = "{error.code}", "the consumer rejects it ({error})"
+    TYPE_NOT_LISTED = (
+        ErrorCode.UNSUPPORTED_VERSION,
+        "its event type or version is not in the pipeline's event_types",
+        "add it there, deploy, and redrive",
+    )
+    TENANT_NOT_LISTED = (
+        ErrorCode.UNTRUSTED_REFERENCE,
+        "its tenant is not in the pipeline's tenants",
+        (
+            "if the message might be forged, follow docs/runbook.md#untrustedreference. Otherwise, add the tenant, "
+            "deploy, and redrive"
+        ),
+    )
     DECODED_AGAIN = (
         "DecodedAgain",
         "the consumer's decoder reads it again, so neither its payload nor its completion can be checked",
@@ -319,7 +332,7 @@ class Obstacle(Code):
         "the new one has {size:,} bytes, and the consumer accepts up to {limit:,}",
         "raise max_payload and deploy. Don't split the file, because its first part would complete the event",
     )
-    UNSUPPORTED_TYPE = "its type is {content_type} ({error})", "pass --content-type"
+    UNSUPPORTED_TYPE = "its type is {content_type}, and the consumer accepts {accepted}", "pass --content-type"
     WOULD_BE_REJECTED = "the consumer would reject the new message ({error})", "change its settings, and deploy"
     ROLE_DENIED = (
         "the consumer's role may not read this event's payloads in {bucket}",

@@ -1,10 +1,11 @@
-"""What ``dlq list`` and ``dlq show`` say about several consumers, completed events, and waiting handlers."""
+"""What ``dlq list`` and ``dlq show`` say about several consumers, completed events, settings, and waiting handlers."""
 
 import json
 import os
+import re
 import shlex
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
@@ -13,9 +14,10 @@ from claim_check.errors import AccessDenied, ReadRefused
 from claim_check.foreign import Decoded
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from tests.support import status_world
-from tests.support.dlq_command import Command
+from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld
 from tests.support.fakes.inbox_reader import FakeInboxReader
+from tests.support.harness import EVENT_TYPE
 from tests.support.other_producers import SENDER
 
 # --- Several consumers ------------------------------------------------------------------------------------------------
@@ -116,6 +118,41 @@ def test_completed_events_do_not_hide_an_unfinished_one_with_the_same_cause(comm
         command.world.lose_payload(unfinished)
     assert verdict in command.run("list")
     assert command.run("list", "--json")["groups"][0]["canBeSentBack"] == ("no" if is_lost else "yes")
+
+
+# --- An event that a setting excludes ---------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "setting, value",
+    [
+        ("event_types", {"Other": (1,)}),
+        ("event_types", {EVENT_TYPE: (2,)}),
+        ("content_types", ("image/png",)),
+        ("tenants", ("other",)),
+    ],
+    ids=["type", "version", "content type", "tenant"],
+)
+def test_an_excluded_event_names_the_setting_and_is_redriven_once_that_is_corrected(command, setting, value):
+    world = command.world
+    sent = world.send()
+    world.settle(lambda: world.consumer(**{setting: value}))
+    (identity,) = world.dead_ids()
+    dlq = world.dlq()
+    with patch.object(world, "dlq", lambda: replace(dlq, settings=replace(dlq.settings, **{setting: value}))):
+        shown = " ".join(command.run("show", identity).split())
+        listed = " ".join(command.run("list").split())
+        (group,) = command.run("list", "--json")["groups"]
+
+    assert re.search(f"Fix: .*pipeline's {setting}, deploy, and redrive", group["error"])
+    assert f"pipeline's {setting}" in shown
+    assert "cannot be redriven" not in shown
+    assert f"dlq redrive --id {identity}" in shown.partition("dlq delete")[0]
+    assert ("#untrustedreference" in shown) == ("#untrustedreference" in listed) == (setting == "tenants")
+    assert "Cannot be redriven (" not in listed
+    world.work_with()
+    command.run("redrive", "--id", identity, "--go", *FAST)
+    assert (world.dead_ids(), world.effects(sent)) == ([], 1)
 
 
 # --- A handler that waits ---------------------------------------------------------------------------------------------
