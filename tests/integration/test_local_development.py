@@ -156,7 +156,8 @@ def test_message_is_processed_once_a_syntax_error_is_fixed(project):
     assert json.loads(sent.stdout)["files"][0]["state"]["status"] == "not-seen"
 
     project.save("codes.py", 'CODE = "Repaired"\n')
-    assert list(project.edits.new_lines()) == ["Changed invoices/codes.py. The next message runs the new code."]
+    (line,) = project.edits.new_lines()
+    assert line.startswith("Changed invoices/codes.py. The next message runs the new code")
     wait_until(lambda: "Repaired" in "".join(project.aws.lambda_logs(project.function)), what="the next attempt")
 
 

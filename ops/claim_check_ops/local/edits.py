@@ -67,7 +67,10 @@ class Edits:
         if errors:
             yield from errors
         elif saved:
-            yield f"Changed {self._names(saved)}. The next message runs the new code."
+            yield (
+                f"Changed {self._names(saved)}. The next message runs the new code, "
+                f"but any function that uses Code.from_asset needs `{self._deploy_command}`."
+            )
         if undeployed:
             yield f"Changed {self._names(undeployed)}. If this affects the stack or its dependencies, deploy it:"
             yield f"  {self._deploy_command}"
