@@ -35,6 +35,10 @@ class FailedRows:
         self._runtime = runtime
         self._destinations = own_destinations(store, settings)
 
+    @property
+    def allows_delays(self) -> bool:
+        return self._settings.max_delay_seconds > 0
+
     def rows(self, state: OutboxState = "FAILED") -> Iterator[OutboxRow]:
         return self._store.open_rows(state, self._destinations)
 

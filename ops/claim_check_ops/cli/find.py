@@ -67,7 +67,8 @@ def find(
     type, size, state, and domainRef. The totals count every match, even beyond --limit. After the list, it suggests
     commands for unfinished events, and names anything that wasn't searched but could change the result.
 
-    A delayed event is SCHEDULED until it's due, and its line has that time.
+    A delayed event is SCHEDULED until it's due, and its line has that time. With --id, the suggested command previews
+    canceling it.
 
     Files in a load_from location that the consumer never received are listed too. To look up a file, pass its name, its
     full key, or `s3://BUCKET/KEY` as --id. Case matters. Such a lookup searches the whole bucket, and is the only way
@@ -119,7 +120,7 @@ def find(
         "otherTenants": list(result.other_tenants),
     }
     listing = _listing(shown, reveal=reveal) if shown else []
-    lines = [*_summary(result, shown, reveal=reveal), *_next_steps(result.events), *_gaps(result)]
+    lines = [*_summary(result, shown, reveal=reveal), *_next_steps(result.events, by_id=bool(identity)), *_gaps(result)]
     terminal.show(document, *listing, *lines, as_json=as_json)
     if not result.events or not result.complete:
         raise typer.Exit(terminal.FAILED)
@@ -200,7 +201,7 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool)
         yield f"Check the spelling of the tenant. Known tenants include {', '.join(result.other_tenants)}."
 
 
-def _next_steps(events: Sequence[FoundEvent]) -> Iterator[str]:
+def _next_steps(events: Sequence[FoundEvent], *, by_id: bool) -> Iterator[str]:
     commands = defaultdict[tuple[str, str], list[str]](list)
     for event in events:
         if event.command is not None:
@@ -210,7 +211,8 @@ def _next_steps(events: Sequence[FoundEvent]) -> Iterator[str]:
     for (place, state), suggested in commands.items():
         different = list(dict.fromkeys(suggested))
         newest = f" (showing the newest {_COMMANDS_PER_STATE})" if len(different) > _COMMANDS_PER_STATE else ""
-        yield f"  {place}: {len(suggested):,} {state}{newest}"
+        purpose = ". To preview canceling:" if by_id and state == "SCHEDULED" else ""
+        yield f"  {place}: {len(suggested):,} {state}{newest}{purpose}"
         for command in different[:_COMMANDS_PER_STATE]:
             yield from wrapped_command(command, indent=4)
 

@@ -26,6 +26,7 @@ from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import DryRun
 from claim_check_ops.shell.process import health
 from claim_check_ops.shell.signals import stopped_by_signals
+from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import WRONG_USE, AsJson, exit_codes
 from claim_check_ops.shell.text import counted, format_duration
 
@@ -74,6 +75,8 @@ def list_rows(
     more = [] if is_complete else ["There are more messages. To see them, raise --limit."]
     if retried and not rows:
         listing = "No message has failed permanently."
+    if not rows and state != "SCHEDULED" and failed.allows_delays:
+        more.append("To see delayed messages, use --state SCHEDULED.")
     terminal.show({"rows": rows, "complete": is_complete}, listing, *more, as_json=as_json)
     if retried:
         at_least = "At least " if len(pending) == _PENDING_ROWS else ""
@@ -111,7 +114,7 @@ def retry(
     _check_selection(keys, every=every)
     with exit_codes(failed=WRONG_USE):
         decided = outbox.retry(_failed_rows(target), keys or None)
-    _show_decisions(decided, as_json=as_json)
+    _show_decisions(decided, _decision_lines(decided), as_json=as_json)
 
 
 @app.command()
@@ -137,7 +140,8 @@ def discard(
         if dry_run:
             _preview_discarding({key: failed.discardable(key) for key in keys}, as_json=as_json)
         else:
-            _show_decisions(outbox.discard(failed, keys), as_json=as_json)
+            decided = outbox.discard(failed, keys)
+            _show_decisions(decided, _discard_lines(decided), as_json=as_json)
 
 
 @app.command()
@@ -180,8 +184,23 @@ def _decision_lines(decided: Mapping[str, Decided]) -> list[str]:
     return lines + [meaning for what, meaning in outbox.MEANINGS.items() if what in decided.values()]
 
 
-def _show_decisions(decided: Mapping[str, Decided], *, as_json: bool) -> None:
-    terminal.show({"rows": decided}, *_decision_lines(decided), as_json=as_json)
+def _discard_lines(decided: Mapping[str, Decided]) -> list[str]:
+    """Like `_decision_lines`, but avoid the words "not failed", because a scheduled message can be discarded too."""
+    unknown = [key for key, what in decided.items() if what == "not failed"]
+    if not unknown:
+        return _decision_lines(decided)
+    others = {key: what for key, what in decided.items() if what != "not failed"}
+    return [
+        *(_decision_lines(others) if others else ()),
+        *(f"{key}: not the key of a scheduled or failed row" for key in unknown),
+        "This command takes a row's key, not an event ID, and can't stop a message that is pending or was sent.",
+        "Fix: look up the event's state, and the command to run next:",
+        *terminal.wrapped_command(suggest("find", id=unknown, selector=""), indent=4),
+    ]
+
+
+def _show_decisions(decided: Mapping[str, Decided], lines: Sequence[str], *, as_json: bool) -> None:
+    terminal.show({"rows": decided}, *lines, as_json=as_json)
     if not set(decided.values()) <= outbox.DONE:
         raise typer.Exit(terminal.FAILED)
 
@@ -190,7 +209,7 @@ def _preview_discarding(found: Mapping[str, OutboxRow | Decided], *, as_json: bo
     """List what would be discarded. Exit with 1 if anything is selected, so that a script notices a missing --go."""
     rows = [outbox.row_document(row) for row in found.values() if isinstance(row, OutboxRow)]
     others = {key: what for key, what in found.items() if not isinstance(what, OutboxRow)}
-    parts: list[Table | str] = [*_decision_lines(others)] if others or not rows else []
+    parts: list[Table | str] = [*_discard_lines(others)] if others or not rows else []
     if rows:
         advice = f"Nothing was discarded. To discard {counted(len(rows), 'message')} for good, add --go."
         parts = [terminal.table(None, _HEADINGS, map(_cells, rows)), *parts, advice]

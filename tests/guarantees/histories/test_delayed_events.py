@@ -1,6 +1,7 @@
 """An operator sees, cancels, and erases delayed events, and hears of them only if something is wrong."""
 
 import json
+import re
 from contextlib import ExitStack
 from dataclasses import replace
 
@@ -87,6 +88,29 @@ def test_only_a_named_event_is_canceled_and_no_retry_sends_one_early(account, wa
     assert account.cli("outbox discard --go", keys["canceled"]).exit_code == 0
     account.wait(minutes=5)
     assert warehouse.tables() == {"shipped a": ["kept"]}
+
+
+def suggested(result):
+    (command,) = re.findall(r"(?m)^ +(claim-check .*)", re.sub(r"\\\n", " ", result.stdout))
+    return command
+
+
+@pytest.mark.parametrize("options", [[], ["--go"]], ids=["preview", "go"])
+def test_the_suggested_commands_lead_from_an_events_id_to_canceling_it(account, warehouse, options):
+    for name in ("kept", "canceled"):
+        warehouse.ship_later("a", name, minutes=5)
+    assert "--state SCHEDULED" in account.cli("outbox list").stdout
+    assert "outbox list --state SCHEDULED" in suggested(account.cli("find --tenant", TENANT))
+    assert printed(account, "outbox discard canceled", *options)["rows"] == {"canceled": "not failed"}
+
+    by_id = account.cli("outbox discard canceled", *options)
+    assert (by_id.exit_code, "takes a row's key" in by_id.stdout, "not failed" in by_id.stdout) == (1, True, False)
+    found = account.cli(suggested(by_id))
+    assert "To preview canceling" in found.stdout
+    assert "add --go" in account.cli(suggested(found)).stdout
+    assert listed(account, "SCHEDULED").keys() == {"kept", "canceled"}
+    assert account.cli(suggested(found), "--go").exit_code == 0
+    assert listed(account, "SCHEDULED").keys() == {"kept"}
 
 
 @pytest.mark.parametrize("ids, shipped", [([], []), (["--id", "erased"], ["other"])])

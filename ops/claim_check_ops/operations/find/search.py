@@ -262,11 +262,11 @@ def search_outbox(reading: Reading, outbox: Outbox) -> list[FoundEvent]:
         for row in meter.each(changed):
             add(row)
     reading.note_expiry(name, settings.ttl_seconds)
-    events = [_event(row, name, outbox.selector, now=reading.now) for row in rows.values()]
+    events = [_event(row, name, outbox.selector, reading) for row in rows.values()]
     return reading.in_range(name, events, command=suggest(*reading.any_time))
 
 
-def _event(row: OutboxRow, name: str, option: str, *, now: float) -> FoundEvent:
+def _event(row: OutboxRow, name: str, option: str, reading: Reading) -> FoundEvent:
     event = FoundEvent(
         place=name,
         kind="outbox",
@@ -283,8 +283,11 @@ def _event(row: OutboxRow, name: str, option: str, *, now: float) -> FoundEvent:
     )
     if event.finished:
         return event
-    if row.state == "SCHEDULED":
-        note = Note(Remark.DUE if row.due_at > now else Remark.OVERDUE, due=row.due_at)
-        event = replace(event, due_at=row.due_at, note=note)
     state = row.state if row.state in {"PENDING", "SCHEDULED"} else "FAILED"
-    return replace(event, reason=row.last_code, command=suggest("outbox list", state=state, selector=option))
+    command = suggest("outbox list", state=state, selector=option)
+    if row.state == "SCHEDULED":
+        note = Note(Remark.DUE if row.due_at > reading.now else Remark.OVERDUE, due=row.due_at)
+        event = replace(event, due_at=row.due_at, note=note)
+        if reading.selection.ids:
+            command = suggest("outbox discard", row.key, selector=option)
+    return replace(event, reason=row.last_code, command=command)
