@@ -6,7 +6,7 @@ import math
 import threading
 from collections.abc import Collection, Mapping
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Final
 
 from claim_check.errors import InvalidEvent
@@ -20,6 +20,10 @@ _MICROSECONDS: Final = 1_000_000
 class Delays:
     """One outbox's rules for delayed events. It's safe to share between threads."""
 
+    _fix_for_long_delay = (
+        "pass a longer max_delay to the Outbox construct, which then keeps payloads for that much longer, and deploy"
+    )
+
     def __init__(self, max_seconds: float = 0, consumers: Mapping[str, Collection[str]] | None = None) -> None:
         """``consumers`` has the names of the consumers that receive each destination's events."""
         self._max_seconds = max_seconds
@@ -32,15 +36,14 @@ class Delays:
 
         A past time becomes now, or the row would count as late, and might be too old to send.
         """
-        check_time("deliver_at", deliver_at)
+        _check_is_time(deliver_at)
         due_at = deliver_at.timestamp()
         if due_at - now > self._max_seconds:
             raise InvalidEvent(
                 "deliver_at",
                 f"is {math.ceil(due_at - now)} s from now",
                 limit=f"up to the outbox's max_delay = {self._max_seconds:.0f} s from now",
-                fix="pass a longer max_delay to the Outbox construct, which then keeps payloads for that much longer, "
-                "and deploy",
+                fix=self._fix_for_long_delay,
             )
         return max(due_at, now)
 
@@ -64,3 +67,14 @@ class Delays:
         with self._lock:
             self._last_staged = max(self._last_staged + 1, round(row.staged_at * _MICROSECONDS))
             return replace(row, state="SCHEDULED", due_at=due_at, staged_at=self._last_staged / _MICROSECONDS)
+
+
+def _check_is_time(deliver_at: object) -> None:
+    if isinstance(deliver_at, timedelta | int | float):
+        raise InvalidEvent(
+            "deliver_at",
+            f"of type {type(deliver_at).__name__}",
+            limit="a datetime with a time zone",
+            fix="pass the time to send the event, such as datetime.now(UTC) + timedelta(minutes=10)",
+        )
+    check_time("deliver_at", deliver_at)
