@@ -9,11 +9,17 @@ from claim_check import Event
 from claim_check.testing import InMemoryOutbox, run, run_batch
 
 
-def test_the_reminder_is_due_a_day_after_the_order(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(handler, "outbox", InMemoryOutbox)
+def test_an_unpaid_order_is_overdue_after_a_day(monkeypatch: pytest.MonkeyPatch) -> None:
+    outbox = InMemoryOutbox(max_delay=timedelta(days=7))
+    monkeypatch.setattr(handler, "outbox", lambda: outbox)
+    monkeypatch.setenv("PAYMENTS_TABLE", "payments")
     order = handler.OrderPlaced(id="o-1", placed_at=datetime.now(UTC))
-    result = run(handler.place, order)
-    assert result.deliver_at == {"due-o-1": order.placed_at + timedelta(hours=24)}
+
+    placed = run(handler.router, order, tenant_id="acme")
+    assert placed.deliver_at == {"due-o-1": order.placed_at + timedelta(hours=24)}
+
+    reminded = run_batch(handler.router, placed.staged)
+    assert reminded.rows("payments") == [{"pk": "acme#o-1", "status": "overdue"}]
 
 
 def test_only_an_unpaid_order_becomes_overdue(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -119,6 +119,14 @@ def test_a_batch_goes_when_it_is_full_or_nothing_can_join(size, options, sizes):
     assert api.sizes == sizes
 
 
+def test_grouped_events_fill_a_large_batch_on_a_standard_queue():
+    api = Api()
+    with pytest.raises(InvalidSetting, match=r"^batch_size = 12: .* group_id\. Fix: .* fifo=False"):
+        run_batch(api.handle, events(12, groups=2), batch_size=12)
+    assert run_batch(api.handle, events(12, groups=2), batch_size=12, fifo=False).dead_letters == {}
+    assert api.sizes == [12]
+
+
 @pytest.mark.parametrize("groups, sizes", [(20, [10, 10]), (2, [1] * 20)])
 def test_a_fifo_batch_has_one_message_of_each_group(groups, sizes):
     api = Api()

@@ -502,11 +502,18 @@ def test_in_postgresql_new_events_inherit_the_id_and_old_ones_stay_duplicates(da
 
 @pytest.mark.parametrize(
     "deliver_at",
-    [datetime(2026, 7, 7), date(2026, 7, 7), timedelta(hours=1), 1_783_336_530, "2026-07-07T00:00:00Z"],  # noqa: DTZ001 - the mistake
+    [datetime(2026, 7, 7), date(2026, 7, 7), "2026-07-07T00:00:00Z"],  # noqa: DTZ001 - the mistake
     ids=lambda value: type(value).__name__,
 )
 def test_deliver_at_must_be_a_time_with_a_zone(world: OutboxWorld, deliver_at) -> None:
     with pytest.raises(InvalidEvent, match="not a timezone-aware datetime") as raised:
+        world.stage("o-1", deliver_at=deliver_at, content_type="application/pdf")
+    assert (raised.value.field, world.faults.calls) == ("deliver_at", [])
+
+
+@pytest.mark.parametrize("deliver_at", [timedelta(minutes=10), 600, 1_783_336_530.5])
+def test_a_duration_or_a_number_is_told_to_pass_a_time(world: OutboxWorld, deliver_at) -> None:
+    with pytest.raises(InvalidEvent, match=r"pass the time .* datetime\.now\(UTC\) \+ timedelta") as raised:
         world.stage("o-1", deliver_at=deliver_at, content_type="application/pdf")
     assert (raised.value.field, world.faults.calls) == ("deliver_at", [])
 
@@ -565,13 +572,15 @@ def test_an_event_that_gets_its_own_inbox_row_or_is_not_delayed_is_accepted(cons
     assert reminding(consumer, **arguments) == [None]
 
 
-def test_the_in_memory_outbox_limits_delays_only_if_it_is_given_max_delay() -> None:
+def test_the_in_memory_outbox_allows_no_delay_beyond_its_max_delay() -> None:
     def remind(outbox, days):
         with outbox.transaction() as tx:
             outbox.stage(event_of(None), tx, deliver_at=datetime.now(UTC) + timedelta(days=days))
         return len(outbox.staged)
 
     limited = InMemoryOutbox(max_delay=timedelta(days=30))
-    assert (remind(InMemoryOutbox(), 400), remind(limited, 30)) == (1, 1)
+    assert (remind(InMemoryOutbox(), 0), remind(limited, 30)) == (1, 1)
+    with pytest.raises(InvalidEvent, match=r"max_delay = 0 s.* Outbox construct, and the same one to InMemoryOutbox"):
+        remind(InMemoryOutbox(), 1)
     with pytest.raises(InvalidEvent, match="max_delay = 2592000 s"):
         remind(limited, 31)

@@ -143,13 +143,13 @@ def stage_reminders(outbox, tx):
 
 
 def test_a_result_has_the_times_of_the_delayed_events_that_committed():
-    outbox, expected = InMemoryOutbox(), []
+    outbox, expected = InMemoryOutbox(max_delay=timedelta(days=1)), []
     result = run(lambda _, tx: expected.append(stage_reminders(outbox, tx)), crashes=1)
     assert (result.deliver_at, len(result.staged)) == (expected[1], 4)
 
 
 def test_an_outbox_has_the_times_of_its_delayed_events(store_url):
-    outbox = InMemoryOutbox(database=store_url)
+    outbox = InMemoryOutbox(database=store_url, max_delay=timedelta(days=1))
     with outbox.transaction() as tx:
         expected = stage_reminders(outbox, tx)
     assert outbox.deliver_at == expected
