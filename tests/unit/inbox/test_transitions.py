@@ -300,7 +300,7 @@ def test_the_in_memory_lease_is_unchanged_when_a_commit_or_a_lease_renewal_is_re
     row = row_of()
     held = HeldLease(world.inbox(), lease_of(store(world, row)))
     world.table.refuse_write = 0
-    write = TableWrite("Delete", "orders", {"id": "o-1"})
+    write = TableWrite(action="Delete", table="orders", key={"id": "o-1"})
     assert (held.advance([write], Position(1, 1, "d")), held.lease.row) == (0, row)
     store(world, replace(row, state="COMPLETED"))
     held.extend(500)
