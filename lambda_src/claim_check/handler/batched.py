@@ -63,9 +63,7 @@ def batched(*, size: int) -> _Decorator:
         def index(documents: list[dict]) -> list[Exception | None]:
             return [None if answer.ok else PermanentError("rejected") for answer in search.bulk(documents)]
 
-
-        def handle(order: OrderPlaced, message: Message) -> None:
-            index({"id": f"{message.tenant_id}#{order.id}", "total": order.total})  # returns once its batch is sent
+    A handler calls ``index(document)``, which returns once the batch is sent.
 
     The function returns None, or a list with one result for each item, in the same order. Each handler gets its own
     item's result. If that's an exception, it's raised in the handler.
