@@ -19,8 +19,8 @@ from tests.support.templates import call_app, flags, make_stack
 pytestmark = pytest.mark.slow
 
 MEMORY_MB = 512
-EVIDENCE_MEMORY_MB = 1024
-"""The deployment guide names this stack as the only one that needs more than the lowest quota."""
+MORE_MEMORY_MB = {"Evidence": 1024, "Orders": 1769}
+"""The production guide names the constructs for which these stacks need more than the lowest quota."""
 CONCURRENCY = 10
 STACK_RESOURCES = 500
 TEMPLATE_BYTES = 1_000_000
@@ -55,7 +55,7 @@ def test_every_stack_can_be_deployed_to_a_new_account(stacks) -> None:
     assert "Plain" in stacks
     for name, resources in stacks.items():
         memory = [one["Properties"].get("MemorySize", 128) for one in of_type(resources, "AWS::Lambda::Function")]
-        assert max(memory) <= (EVIDENCE_MEMORY_MB if name == "Evidence" else MEMORY_MB), name
+        assert max(memory) <= MORE_MEMORY_MB.get(name, MEMORY_MB), name
         assert len(resources) < STACK_RESOURCES, name  # the CDK's command line adds one
         text = json.dumps(resources, indent=1)
         assert len(text) < TEMPLATE_BYTES, name
