@@ -21,9 +21,9 @@ from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor, Fifo
 from claim_check_cdk.consumers import queue_consumer
 from claim_check_cdk.consumers.fargate_worker import MAX_GRACE_SECONDS
 from claim_check_cdk.extensions import webhook_delivery
-from claim_check_cdk.routes import subscription_filters
 from claim_check_cdk.routes.key_filters import _MAX_COMPLEXITY
 from claim_check_cdk.routes.notifications import EVENTS
+from claim_check_cdk.rules import subscriptions
 from claim_check_cdk.stores import postgres_store
 from tests.support.pages import DOCS, EXAMPLES
 
@@ -86,7 +86,7 @@ CONSTANTS = {
     "Title rows above the header": (header._MAX_TITLE_ROWS,),
     "Duration of a load in Lambda": (limits.LOAD_SECONDS / 3600,),
     "Copy of a blocking or skipped message": (COPY_BYTES / KIB,),
-    "SNS subscription filter": (subscription_filters._MAX_ATTRIBUTES, subscription_filters._MAX_COMBINATIONS),
+    "SNS subscription filter": (subscriptions._MAX_ATTRIBUTES, subscriptions._MAX_COMBINATIONS),
     "Filters with both a prefix and a suffix in one EventBridge rule": (_MAX_COMPLEXITY, _MAX_COMPLEXITY // 2),
     "Filters on a bucket that notifies queues directly": (limits.S3_NOTIFICATIONS_PER_BUCKET / len(EVENTS),),
 }
