@@ -65,6 +65,7 @@ def workload(payload, *, rate, **changes):
         "concurrent_records": 10,
         "groups": None,
         "retention_days": 39,
+        "cold_storage": False,  # the emulator moves nothing, so its bytes are all in S3 Standard
     }
     return Workload(rate=rate, payload=payload, inline=inline, **usual | changes)
 

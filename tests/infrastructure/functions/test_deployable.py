@@ -24,7 +24,7 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.base.durations import DAY, HOUR
 from claim_check_cdk.functions import claim_check_function
-from claim_check_cdk.functions.claim_check_function import SETTINGS_OF_ENTRY_POINTS
+from  import SETTINGS_OF_ENTRY_POINTS
 from tests.support.templates import PROJECT, errors_of, flags, imported_queue, make_stack, resources
 
 pytestmark = pytest.mark.slow
