@@ -24,7 +24,6 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.base.durations import DAY, HOUR
 from claim_check_cdk.functions import claim_check_function
-from  import SETTINGS_OF_ENTRY_POINTS
 from tests.support.templates import PROJECT, errors_of, flags, imported_queue, make_stack, resources
 
 pytestmark = pytest.mark.slow
@@ -41,7 +40,9 @@ def names(prefix, count):
 
 
 def test_every_lambda_entry_point_has_a_settings_class_to_check():
-    assert set(SETTINGS_OF_ENTRY_POINTS) == {f"claim_check.handlers.{name}" for name in handlers._SETUPS}
+    assert set(claim_check_function._SETTINGS_OF_ENTRY_POINTS) == {
+        f"claim_check.handlers.{name}" for name in handlers._SETUPS
+    }
 
 
 @pytest.mark.parametrize(
