@@ -5,19 +5,24 @@ from __future__ import annotations
 import importlib
 import pkgutil
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar, cast
 
+from aws_cdk import DefaultTokenResolver, StringConcat, Tokenization
 from constructs import IConstruct
 
 from claim_check_cdk.base.findings import Severity, annotate, report, unless_acknowledged
 from claim_check_cdk.base.records import Record, packs
 from claim_check_cdk.base.shared import stage_of
 from claim_check_cdk.base.templates import Templates
+from claim_check_cdk.base.tokens import at_synth
 from claim_check_cdk.rules.findings import ConstructFinding, Finding, warns_if_unknown
 from claim_check_cdk.rules.parts import parts_of
 
 _Check = TypeVar("_Check", bound=Callable[..., Iterable[Finding | ConstructFinding]])
+
+_RECORDS_PER_CALLBACK: Final = 5
 
 _rules: Final[list[tuple[type[Record], Callable[..., Iterable[Any]]]]] = []
 
@@ -40,13 +45,15 @@ def turn_on() -> None:
 
 
 def _check_stage(templates: Templates, records: Sequence[Record]) -> Iterator[str]:
-    findings = [
-        finding
-        for one in (*parts_of(templates.stage), *records)
-        for kind, check in _rules
-        if isinstance(one, kind)
-        for finding in check(templates, one)
-    ]
+    findings: list[Finding | ConstructFinding] = []
+
+    def check_all(some: Sequence[Record]) -> None:
+        for one in some:
+            findings.extend(found for kind, check in _rules if isinstance(one, kind) for found in check(templates, one))
+
+    everything = [*parts_of(templates.stage), *records]
+    for start in range(0, len(everything), _RECORDS_PER_CALLBACK):
+        _in_own_callback(templates.stage, partial(check_all, everything[start : start + _RECORDS_PER_CALLBACK]))
     for finding in _distinct(one for one in findings if isinstance(one, Finding)):
         yield from _errors_of(finding.resource.construct, finding.rule, str(finding), finding.severity)
     for other in (one for one in findings if isinstance(one, ConstructFinding)):
@@ -55,6 +62,11 @@ def _check_stage(templates: Templates, records: Sequence[Record]) -> Iterator[st
             report(other.construct, other.rule, other.text, severity=other.severity)
         else:
             yield from _errors_of(other.construct, other.rule, other.text, other.severity)
+
+
+def _in_own_callback(scope: IConstruct, action: Callable[[], None]) -> None:
+    """Have jsii call ``action``. Its stack grows with each request in one callback, and overflows in a large app."""
+    Tokenization.resolve(at_synth(action), scope=scope, resolver=DefaultTokenResolver(StringConcat()))
 
 
 def _distinct(findings: Iterable[Finding]) -> Iterable[Finding]:
