@@ -24,9 +24,10 @@ import claim_check
 import claim_check_ops
 from benchmarks import large_tables as tables
 from claim_check.errors import Unavailable
+from claim_check.handler.unit_of_work import unit_of
 from claim_check.inbox import Guard
 from claim_check.runtime import Runtime
-from claim_check.sql import Connection, Database, PostgresInbox
+from claim_check.sql import Connection, Database, PostgresInbox, outbox_schedule
 from tests.support.inbox_rows import row_of
 from tests.support.outbox_world import event_of
 from tests.support.sql_outbox_world import SqlWorld
@@ -96,7 +97,7 @@ def work(database: Database, world: SqlWorld) -> Iterator[str]:
     with outbox.transaction(Runtime()) as tx:
         tx.connection.execute("SELECT 1")
         guard = Guard(owner=row.owner, state=row.state)
-        assert inbox.complete(replace(row, state="COMPLETED"), guard=guard, writes=tx, token="") is None
+        assert inbox.complete(replace(row, state="COMPLETED"), guard=guard, writes=unit_of(tx), token="") is None
     inbox.take(row, now=now, max_attempts=5)
     inbox.replace(failed, guard=None)
     inbox.replace(failed, guard=Guard(owner=failed.owner, state="FAILED"))
@@ -119,6 +120,11 @@ def work(database: Database, world: SqlWorld) -> Iterator[str]:
     assert list(inbox.open_rows("mail")) == list(inbox.open_rows("mail", state="FAILED"))
     unsent = [*outbox.open_rows("FAILED", ["invoices"]), *outbox.open_rows("PENDING", ["invoices"])]
     yield "status and states"
+
+    assert outbox.scheduled_destinations() == set()
+    assert outbox_schedule.overdue(database, ["invoices"], now)[0] == 0
+    assert outbox_schedule.release(database, ["invoices"], now, []) == 0
+    yield "delayed events"
 
     outbox.replace_failed(unsent[0], Runtime())
     outbox.replace_failed(replace(unsent[0], state="PENDING"), Runtime())
