@@ -14,6 +14,7 @@ import inspect
 import sys
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from functools import wraps
@@ -188,8 +189,7 @@ class _Collector:
             raise InvalidSetting(f"{self._name}: must take one argument, the list of items. Fix: {fix}") from None
 
     def call(self, item: object) -> object:
-        asyncio = sys.modules.get("asyncio")
-        if asyncio is not None and asyncio._get_running_loop() is not None:  # noqa: SLF001 - asyncio exports it for other loops
+        if _is_on_event_loop():
             fix = "call it with await asyncio.to_thread(function, item)"
             raise InvalidSetting(f"{self._name}: was called on an event loop, which it would block. Fix: {fix}")
         permit = current_permit.get(None)
@@ -267,6 +267,13 @@ class _Collector:
         failure = BatchFailed(f"{self._name}: raised {type_name(error)} at {line}, for a batch of {count} items")
         failure.__cause__ = error
         return failure
+
+
+def _is_on_event_loop() -> bool:
+    if asyncio := sys.modules.get("asyncio"):
+        with suppress(RuntimeError):  # there is no event loop
+            return bool(asyncio.get_running_loop())
+    return False
 
 
 def _wait_for_others(batch: _Batch, permit: Permit) -> None:
