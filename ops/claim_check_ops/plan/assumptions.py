@@ -34,6 +34,9 @@ PLATFORM_LOG_BYTES: Final = 550
 IDLE_RECEIVES_PER_SECOND: Final = 5 / 20
 """The rate at which Lambda polls an empty queue, with five concurrent long polls of 20 seconds each."""
 
+MAX_BATCHING_SECONDS: Final = 300
+"""The longest that Lambda can wait for a batch to fill."""
+
 BUCKET_METRICS: Final = 16
 """The maximum number of request metrics that a bucket publishes."""
 
@@ -55,6 +58,12 @@ RETENTION_DAYS: Final = 39
 
 TOPIC_RETENTION_DAYS: Final = 113
 """The default retention if SNS delivers the messages. It's longer, because SNS retries for weeks."""
+
+FIFO_EXTRA_QUEUE_DAYS: Final = 10
+"""How much longer a FIFO queue keeps its messages by default than a standard queue."""
+
+PASSES: Final = 2
+"""How often a message can pass through its queue by default: once, and again after a redrive."""
 
 SHORT_RETENTION_DAYS: Final = 7
 """The retention with one day in the queue, three days in the dead-letter queue, and no redrive rounds."""

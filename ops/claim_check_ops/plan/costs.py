@@ -18,8 +18,6 @@ if TYPE_CHECKING:
 _LEAST_SHARE: Final = 0.01
 """The smallest saving that is worth listing, as a fraction of the total cost."""
 
-_MAX_BATCHING_SECONDS: Final = 300
-
 
 def costs(work: Workload) -> dict[str, float]:
     """Return the steady-state cost per message in USD, by service, without free tiers or discounts."""
@@ -142,7 +140,7 @@ def _batch_changes(work: Workload) -> Iterator[tuple[str, str, Workload]]:
     yield "set batch_size=10", "handler is thread-safe", largest
     filled = replace(largest if work.batch_size == 1 else work, full_batches=True)
     waiting = assumed.MAX_CONCURRENCY * filled.batch_size / work.rate  # each invocation gathers its own batch
-    if work.groups or waiting > _MAX_BATCHING_SECONDS:
+    if work.groups or waiting > assumed.MAX_BATCHING_SECONDS:
         return
     wait = f"{max(1, waiting):.0f} s"
     if work.batch_size > 1:

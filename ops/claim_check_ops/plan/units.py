@@ -9,7 +9,12 @@ from claim_check.aws.s3 import ranges_from_bytes
 from claim_check.dynamodb.message_compression import WRITE_UNIT_BYTES
 from claim_check.inbox import KEPT_MESSAGE_BYTES
 from claim_check.payloads.ranges import RANGE_BYTES
-from claim_check.spec.limits import DEFAULT_MULTIPART_THRESHOLD_BYTES, SQS_BILLING_CHUNK_BYTES, part_bytes
+from claim_check.spec.limits import (
+    DEFAULT_MULTIPART_THRESHOLD_BYTES,
+    SQS_BILLING_CHUNK_BYTES,
+    SQS_MAX_BATCH_ENTRIES,
+    part_bytes,
+)
 from claim_check_ops.plan import assumptions as assumed
 
 if TYPE_CHECKING:
@@ -71,7 +76,8 @@ def gets(work: Workload) -> float:
 
 
 def queue_requests(work: Workload) -> float:
-    return _billed_requests(work, work.batch) + _CALLS_AFTER_RECEIVE / work.batch
+    in_one_call = min(work.batch, SQS_MAX_BATCH_ENTRIES)
+    return _billed_requests(work, in_one_call) + _CALLS_AFTER_RECEIVE / in_one_call
 
 
 def row_writes(work: Workload) -> float:

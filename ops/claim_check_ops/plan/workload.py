@@ -47,9 +47,20 @@ class Workload:
         return 1 + int(self.delay // DAY_SECONDS) if self.delay else 0
 
     @property
+    def fifo_days(self) -> int:
+        """The days that a FIFO queue adds to each of a message's passes through it."""
+        return assumed.FIFO_EXTRA_QUEUE_DAYS if self.groups else 0
+
+    @property
+    def default_retention_days(self) -> int:
+        days = assumed.RETENTION_DAYS if self.consumers == 1 else assumed.TOPIC_RETENTION_DAYS
+        return days + assumed.PASSES * self.fifo_days + self.outbox_days
+
+    @property
     def cold_after_days(self) -> int | None:
         """The age at which payloads move to Glacier Instant Retrieval, or None if they stay in S3 Standard."""
-        day = self.outbox_days + (assumed.COLD_AFTER_DAYS if self.consumers == 1 else assumed.TOPIC_COLD_AFTER_DAYS)
+        usual = assumed.COLD_AFTER_DAYS if self.consumers == 1 else assumed.TOPIC_COLD_AFTER_DAYS
+        day = usual + self.fifo_days + self.outbox_days
         is_large = self.in_s3 and self.object_bytes > assumed.COLD_ABOVE_BYTES
         return day if self.cold_storage and is_large and self.retention_days - day >= assumed.LEAST_COLD_DAYS else None
 
@@ -72,11 +83,9 @@ class Workload:
 
     @property
     def batch(self) -> float:
-        """The average batch size, estimated from the number of messages that arrive while all invocations are busy."""
-        if self.full_batches:
-            return self.batch_size
-        waiting = self.rate * self.invocation_seconds(1) / assumed.MAX_CONCURRENCY
-        return min(self.batch_size, max(1, waiting))
+        """The average batch size, from the messages that arrive while all invocations are busy, or Lambda waits."""
+        seconds = assumed.MAX_BATCHING_SECONDS if self.full_batches else self.invocation_seconds(1)
+        return min(self.batch_size, max(1, self.rate * seconds / assumed.MAX_CONCURRENCY))
 
     @property
     def download_seconds(self) -> float:

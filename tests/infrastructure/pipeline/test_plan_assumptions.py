@@ -10,7 +10,7 @@ from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 from typer.testing import CliRunner
 
-from claim_check_cdk import ClaimCheckPipeline, Outbox, RetentionTerms
+from claim_check_cdk import ClaimCheckPipeline, FifoOptions, Outbox, RetentionTerms
 from claim_check_cdk.buckets.cold_storage import LEAST_COLD_DAYS
 from claim_check_ops.cli import app
 from claim_check_ops.plan import assumptions as assumed
@@ -46,17 +46,20 @@ def test_the_assumed_retention_with_a_delay_matches_an_outboxs_destination(hours
     assert json.loads(printed)["retentionDays"] == pipeline.bucket.retention_plan().days  # type: ignore[attr-defined]
 
 
-@pytest.mark.parametrize("consumers, hours", [(1, 0), (1, 36), (2, 0)])
-def test_the_assumed_move_to_cold_storage_matches_the_lifecycle_rule(consumers: int, hours: int) -> None:
+@pytest.mark.parametrize(
+    "consumers, hours, fifo", [(1, 0, False), (1, 36, False), (2, 0, False), (1, 25, True), (2, 0, True)]
+)
+def test_the_assumed_expiry_and_move_to_cold_storage_match_the_lifecycle_rules(consumers, hours, fifo):
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Videos")
-    options = ["--rate", "1", "--payload", "10MB", "--consumers", str(consumers)]
+    pipeline = ClaimCheckPipeline(stack, "Videos", fifo=FifoOptions(on_poison="dead-letter") if fifo else None)
+    options = ["--rate", "1", "--payload", "10MB", "--consumers", str(consumers), *["--groups", "9"] * fifo]
     if consumers > 1:
-        pipeline.subscribe(sns.Topic(stack, "Topic"))
+        pipeline.subscribe(sns.Topic(stack, "Topic", fifo=fifo))
     if hours:
         Outbox(stack, "Outbox", destinations={"videos": pipeline}, max_delay=Duration.hours(hours))
         options += ["--delay", f"{hours}h"]
     rule = only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"][-1]
     planned = json.loads(CliRunner().invoke(app, ["plan", "--json", *options]).stdout)
+    assert planned["retentionDays"] == pipeline.bucket.retention_plan().days
     assert planned["coldAfterDays"] == rule["Transitions"][0]["TransitionInDays"]
     assert (int(rule["ObjectSizeGreaterThan"]), LEAST_COLD_DAYS) == (assumed.COLD_ABOVE_BYTES, assumed.LEAST_COLD_DAYS)

@@ -157,6 +157,7 @@ def test_applying_the_top_cost_saving_suggestion_lowers_the_estimate_by_the_prom
         "--rate 1 --payload large",
         "--rate 1 --inline 2",
         "--rate 1 --batch-size 0",
+        "--rate 1 --batch-size 11 --groups 5",
     ],
 )
 def test_invalid_option_prints_one_error_and_exits_with_2(options: str) -> None:
@@ -247,6 +248,21 @@ def test_a_ceiling_gets_a_warning_only_when_it_is_exceeded(options: str, below: 
 def test_the_batch_size_is_one_unless_an_option_asks_for_threads(options, batch_size):
     assert planned(f"--rate 100 {options}")["batchSize"] == batch_size
     assert printed(f"--rate 100 {options}").startswith(f"This assumes a batch size of {batch_size},")
+
+
+def test_a_batch_of_fifty_shares_one_invocation_but_takes_five_receives():
+    fifty, ten = (
+        planned(f"--rate 5000 --payload 1kB --batch-size {size} --concurrent-records {size} --seconds 2")
+        for size in (50, 10)
+    )
+    assert fifty["limits"][0]["messagesPerSecond"] == 5 * ten["limits"][0]["messagesPerSecond"]
+    assert fifty["usdPerMonth"]["Lambda"] == pytest.approx(ten["usdPerMonth"]["Lambda"] / 5, abs=0.01)
+    assert fifty["usdPerMonth"]["SQS and SNS"] == ten["usdPerMonth"]["SQS and SNS"]
+
+
+def test_a_large_batch_holds_only_what_arrives_within_the_longest_window():
+    fifty, hundred = (planned(f"--rate 1 --batch-size {size}")["usdPerMonth"] for size in (50, 100))
+    assert fifty == hundred
 
 
 @pytest.mark.parametrize("batch_size, rate, needed", [(1, 5, 200), (4, 20, 50), (10, 50, 20)])
