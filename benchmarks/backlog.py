@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 import tempfile
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -16,18 +15,15 @@ import urllib3
 
 from benchmarks import child, cpu_log
 from benchmarks.far_queue import STATISTICS
-from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS, far_services
+from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS
 from benchmarks.figure import BenchmarkError
-from benchmarks.pipeline import inline_record
+from benchmarks.pipeline import QUEUE_URL, inline_record
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import KIB, SQS_MAX_BATCH_ENTRIES
 from demo.waiting import wait_until
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
-
-QUEUE_URL: Final = "https://sqs.us-east-1.amazonaws.com/000000000000/bench"
-WORKER: Final = (sys.executable, "-m", "claim_check_ops", "worker", "--handler", f"{cpu_log.__name__}:handle")
 
 _SENDERS: Final = 32
 
@@ -39,35 +35,25 @@ class Run:
     Attributes:
         rate: Messages deleted per second.
         cpu_seconds: The process's CPU time per message.
-        requests: SQS receive, delete, and change-visibility requests per message.
     """
 
     rate: float
     cpu_seconds: float
-    requests: float
 
 
-def worker_variables(queue_url: str = QUEUE_URL) -> dict[str, str]:
+def worker_variables() -> dict[str, str]:
     """Return the environment variables of a worker with default settings."""
     return ConsumerSettings.to_environment(
         consumer="bench",
         bucket="bench",
-        queue_url=queue_url,
-        dlq_url=queue_url.replace("bench", "bench-dlq"),
+        queue_url=QUEUE_URL,
+        dlq_url=f"{QUEUE_URL}-dlq",
         inbox_table="inbox",
         inbox_ttl_seconds=86_400,
     )
 
 
-def latencies(slowdown: int) -> str:
-    """Return text for the benchmark report that states the SQS and DynamoDB latencies that `work_off` simulates."""
-    scale = slowdown * 1000
-    return f"SQS responds in {SQS_SECONDS * scale:g} ms and DynamoDB in {DYNAMODB_SECONDS * scale:g} ms"
-
-
-def work_off(
-    stand: Stand, command: Sequence[str], messages: int, *, slowdown: int, queue_url: str = QUEUE_URL, size: int = KIB
-) -> Run:
+def work_off(stand: Stand, command: Sequence[str], messages: int, *, slowdown: int = 1, size: int = KIB) -> Run:
     """Run a consumer until it has deleted ``messages`` inline messages. Its handler must call `note_message`.
 
     ``slowdown`` multiplies the SQS and DynamoDB latencies, so that they limit the rate instead of the CPU.
@@ -76,13 +62,12 @@ def work_off(
         BenchmarkError: The consumer exited, or didn't handle each message exactly once.
     """
     with (
-        far_services(sqs_seconds=SQS_SECONDS * slowdown, other_seconds=DYNAMODB_SECONDS * slowdown) as endpoint,
-        urllib3.connection_from_url(endpoint, maxsize=_SENDERS) as connections,
+        stand.stand_ins(sqs_seconds=SQS_SECONDS * slowdown, other_seconds=DYNAMODB_SECONDS * slowdown) as variables,
+        urllib3.connection_from_url(variables["AWS_ENDPOINT_URL"], maxsize=_SENDERS) as connections,
         tempfile.NamedTemporaryFile(dir=stand.folder) as log,
     ):
         _fill(connections, messages, size)
-        environment = stand.bare_environment() | worker_variables(queue_url)
-        environment |= {"AWS_ENDPOINT_URL": endpoint, cpu_log.VARIABLE: log.name}
+        environment = variables | worker_variables() | {cpu_log.VARIABLE: log.name}
         with subprocess.Popen(command, env=environment, cwd=child.ROOT, stdout=subprocess.DEVNULL) as process:  # noqa: S603 - runs this project's code
 
             def finished() -> Any:
@@ -98,11 +83,7 @@ def work_off(
         cpu = sorted(map(float, Path(log.name).read_bytes().split()))
     if len(cpu) != messages:
         raise BenchmarkError(f"The handler was called {len(cpu)} times for {messages} messages.")
-    calls = statistics["calls"]
-    requests = sum(
-        calls.get(name, 0) for name in ("ReceiveMessage", "DeleteMessageBatch", "ChangeMessageVisibilityBatch")
-    )
-    return Run(1 / _step(statistics["deletedAt"]), _step(cpu), requests / messages)
+    return Run(1 / _step(statistics["deletedAt"]), _step(cpu))
 
 
 def _step(values: Sequence[float]) -> float:
@@ -115,9 +96,7 @@ def _step(values: Sequence[float]) -> float:
 def _fill(connections: urllib3.HTTPConnectionPool, messages: int, size: int) -> None:
     def send(start: int) -> None:
         names = map(str, range(start, min(messages, start + SQS_MAX_BATCH_ENTRIES)))
-        entries = [
-            {"Id": name, "MessageBody": inline_record(name, size)["body"], "MessageGroupId": "g"} for name in names
-        ]
+        entries = [{"Id": name, "MessageBody": inline_record(name, size)["body"]} for name in names]
         _call(connections, "SendMessageBatch", Entries=entries)
 
     with ThreadPoolExecutor(_SENDERS) as senders:

@@ -11,6 +11,9 @@ from typing import Final, Self
 
 from psycopg.conninfo import conninfo_to_dict
 
+DATABASE_SECONDS: Final = 0.0005
+"""The latency of a round trip within an Availability Zone."""
+
 _PIECE_BYTES: Final = 65_536
 _HOST: Final = "127.0.0.1"
 

@@ -4,23 +4,39 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from enum import StrEnum
 from typing import Self, TypeAlias
 
-from benchmarks.page_rows import Row, Topic
+from benchmarks.page_rows import Row, Topic, Unit
 
 Value: TypeAlias = float | str
 
 
 class BenchmarkError(Exception):
-    """A measurement couldn't be taken. The message says why, and how to fix it."""
+    """A measurement couldn't be taken, or its result is wrong. The message says why, and how to fix it."""
+
+
+class Tally(StrEnum):
+    """The units of counts, instructions, and sizes, which don't depend on how fast or how busy the machine is.
+
+    Only a figure in one of these units can fail the run by missing its limit. A time or a rate doesn't belong here.
+    """
+
+    REQUESTS = "requests"
+    ROUND_TRIPS = "round trips"
+    MIB = "MiB"
+    TIMES_THE_BYTES = "x the bytes"
+    TIMES_THE_INSTRUCTIONS = "x the instructions"
+    TIMES_THE_WRITE_UNITS = "x the write units"
+    TIMES_THE_BILL = "x the bill"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Figure:
-    """One benchmark result: a measured value and its pass/fail threshold (`limit`).
+    """One benchmark result: a measured value and its limit.
 
-    By default, a value that misses the threshold fails the benchmark run. For a result returned by `as_goal` or
-    `on_page`, a miss is only reported.
+    If the unit is a `Tally`, the limit is a regression check, and missing it fails the run. Any other limit is a goal,
+    and a miss is only reported.
 
     Attributes:
         name: What was measured.
@@ -31,8 +47,7 @@ class Figure:
         how: How it was measured, or why it couldn't be.
         bound: The words to show before the limit, such as ``at most``.
         topic: Its subheading on the benchmarks page, or None if it isn't shown there.
-        rows: Its table rows on that page.
-        is_goal: Whether a missed limit is reported without failing the run.
+        rows: The results of both sides, if it's a comparison.
     """
 
     name: str
@@ -44,7 +59,6 @@ class Figure:
     bound: str = ""
     topic: Topic | None = None
     rows: tuple[Row, ...] = ()
-    is_goal: bool = False
 
     @classmethod
     def at_most(cls, name: str, value: float, limit: float, *, unit: str, how: str) -> Self:
@@ -57,7 +71,7 @@ class Figure:
         return cls(name=name, value=value, limit=limit, unit=unit, passed=value >= limit, how=how, bound="at least")
 
     @classmethod
-    def exactly(cls, name: str, value: Value, limit: Value, *, unit: str = "", how: str) -> Self:
+    def exactly(cls, name: str, value: Value, limit: Value, *, unit: Tally, how: str) -> Self:
         """Create a figure whose value must equal ``limit``."""
         return cls(name=name, value=value, limit=limit, unit=unit, passed=value == limit, how=how)
 
@@ -71,35 +85,33 @@ class Figure:
         """Create a benchmark result for a measurement that couldn't be taken. Such a result fails the benchmark run."""
         return cls(name=name, value=None, limit=None, unit="", passed=False, how=why)
 
-    def as_goal(self) -> Self:
-        """Return a copy whose limit is a goal: missing it is reported, but doesn't fail the run."""
-        return replace(self, is_goal=True)
+    @classmethod
+    def comparing(cls, row: Row, topic: Topic, *, how: str, goal: float | None = None, is_on_page: bool = True) -> Self:
+        """Create a figure for the ratio of a row's two sides. It never fails the run.
 
-    def on_page(self, topic: Topic, *rows: Row) -> Self:
-        """Mark this benchmark result for publication in docs/benchmarks.md, under the subheading ``topic``.
-
-        The page shows ``rows`` in a table, followed by `how`, the description of the measurement. For a published
-        result, the threshold (`limit`) is only a goal. If the result doesn't meet that goal, the benchmark run reports
-        this and still passes.
-
-        Results are immutable, so this method returns a new result.
+        Args:
+            row: Both sides' results.
+            topic: The table that the row belongs to.
+            how: What both sides do.
+            goal: The lowest ratio to aim for if the row has rates, and otherwise the highest.
+            is_on_page: Whether docs/benchmarks.md shows the row. The console always does.
         """
-        return replace(self.as_goal(), topic=topic, rows=rows)
+        name = f"{row.label} : {topic.theirs}"
+        ratio = round(row.ratio, 2)
+        if goal is None:
+            figure = cls.noted(name, ratio, unit="x", how=how)
+        else:
+            figure = (cls.at_least if row.unit is Unit.RATE else cls.at_most)(name, ratio, goal, unit="x", how=how)
+        return replace(figure, topic=topic if is_on_page else None, rows=(row,))
 
-    def failing_beyond(self, limit: float) -> Self:
-        """Return this goal, unless its value has missed it and is even beyond ``limit``. It then fails the run."""
-        assert isinstance(self.value, float | int)  # noqa: S101 - only a number can be beyond a limit
-        is_within = self.value >= limit if self.bound == "at least" else self.value <= limit
-        return self if is_within else replace(self, limit=limit, is_goal=False)
+    def on_page(self, topic: Topic, row: Row) -> Self:
+        """Return a copy that docs/benchmarks.md shows as ``row`` under ``topic``, with `how` below the table."""
+        return replace(self, topic=topic, rows=(row,))
 
     @property
     def fails_the_run(self) -> bool:
-        """Whether this result makes the benchmark run fail.
-
-        The run fails if the value couldn't be measured. It also fails if the value doesn't meet its threshold
-        (`limit`), unless the threshold is only a goal (`is_goal`).
-        """
-        return self.value is None or not (self.passed or self.is_goal)
+        """Whether the value couldn't be measured, or is a `Tally` that misses its limit."""
+        return self.value is None or (not self.passed and self.unit in tuple(Tally))
 
     @property
     def shown_value(self) -> str:

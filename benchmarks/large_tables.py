@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Callable
 from contextlib import closing
 from typing import Final
@@ -63,6 +64,13 @@ def new_database(server_url: str, name: str) -> Database:
     database = connect(url_of(server_url, name))
     migrate(database)
     return database
+
+
+def new_url(server_url: str) -> str:
+    """Create a database with the library's schema and a name of its own, and return its URL."""
+    name = f"bench_{uuid.uuid4().hex}"
+    new_database(server_url, name).close()
+    return url_of(server_url, name)
 
 
 def empty(database: Database) -> None:

@@ -28,7 +28,6 @@ class Unit(StrEnum):
     RATE = "{:,.0f}/s"
     SECONDS = "{:.2f} s"
     MILLISECONDS = "{:,.1f} ms"
-    MICROSECONDS = "{:.0f} µs"
     MEGABYTES = "{:.2f} MB"
     USD = "{:.2f} USD"
 

@@ -16,7 +16,7 @@ from claim_check.aws import wiring
 from claim_check.dynamodb.writes import Table
 from claim_check.messages.envelope_codec import encode
 from claim_check.settings import ConsumerSettings, InlineMode, ProducerSettings
-from claim_check.spec.limits import GIB, KIB
+from claim_check.spec.limits import DAY_SECONDS, GIB, KIB
 from claim_check.spec.object_keys import object_key
 from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE
 
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
     from claim_check import Consumer, Producer
     from claim_check.aws.session import Clients
+    from claim_check.consume.processor import Handler
     from claim_check.dynamodb.transaction import Transaction
     from claim_check.handler.message import Message
     from claim_check.runtime import Runtime
@@ -36,8 +37,17 @@ HANDLING_SECONDS: Final = 180.0
 VISIBILITY_SECONDS: Final = 1080
 """The default visibility timeout of its queue. A consumer that's given this makes one SQS call per batch."""
 
+BUCKET: Final = "bench"
+QUEUE_URL: Final = "https://sqs.us-east-1.amazonaws.com/000000000000/bench"
+PRODUCER_SETTINGS: Final = {
+    "CLAIM_CHECK_BUCKET": BUCKET,
+    "CLAIM_CHECK_QUEUE_URL": QUEUE_URL,
+    "CLAIM_CHECK_BEFORE_SEND_SECONDS": str(DAY_SECONDS),
+    "CLAIM_CHECK_SERVICE": "Invoices/invoices-producer",
+}
+"""The environment variables of a producer that uses the stand-ins."""
+
 _READ_BYTES: Final = 256 * KIB
-_DAY_SECONDS: Final = 86_400
 _RECEIVE_AT_ONCE: Final = 10
 
 
@@ -110,7 +120,7 @@ class Pipeline:
         settings = ProducerSettings(
             bucket=self.bucket,
             queue_url=self.queue_url,
-            before_send_seconds=_DAY_SECONDS,
+            before_send_seconds=DAY_SECONDS,
             inline=inline,
             max_payload_bytes=MAX_PAYLOAD_BYTES,
         )
@@ -119,12 +129,13 @@ class Pipeline:
     def consumer(
         self,
         *,
+        handler: Handler | None = None,
         payload_role: str | None = None,
         runtime: Runtime | None = None,
         threads: bool = False,
         visibility_seconds: int = 0,
     ) -> Consumer:
-        """Create a consumer whose handler streams each payload and writes one row.
+        """Create a consumer whose default handler streams each payload and writes one row.
 
         To match a deployed consumer, which knows its queue's visibility timeout, pass
         ``visibility_seconds=VISIBILITY_SECONDS``.
@@ -135,7 +146,7 @@ class Pipeline:
             queue_url=self.queue_url,
             dlq_url=self.dlq_url,
             inbox_table=self.inbox,
-            inbox_ttl_seconds=_DAY_SECONDS,
+            inbox_ttl_seconds=DAY_SECONDS,
             handler="",
             max_payload_bytes=MAX_PAYLOAD_BYTES,
             payload_role=payload_role,
@@ -151,7 +162,7 @@ class Pipeline:
                 size += len(piece)
             transaction.put(effects, {"pk": message.message_id, "size": size})
 
-        return wiring.consumer(settings, handler=handle, clients=self.clients, runtime=runtime)
+        return wiring.consumer(settings, handler=handler or handle, clients=self.clients, runtime=runtime)
 
     def receive(self, count: int) -> list[dict[str, Any]]:
         """Receive exactly ``count`` messages, and return them as Lambda event records."""

@@ -8,7 +8,7 @@ import platform
 import re
 import tomllib
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, fields
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
@@ -52,10 +52,10 @@ def update(new: Mapping[str, Result], groups: Iterable[str]) -> dict[str, Result
     return {it["group"]: Result(it["source"], it["conditions"], list(map(_figure, it["figures"]))) for it in kept}
 
 
-def _figure(fields: dict[str, Any]) -> Figure:
-    topic = fields["topic"] and Topic(**fields["topic"] | {"section": Section(fields["topic"]["section"])})
-    rows = tuple(Row(**row | {"unit": Unit(row["unit"])}) for row in fields["rows"])
-    return replace(Figure(**fields), topic=topic, rows=rows)
+def _figure(saved: dict[str, Any]) -> Figure:
+    topic = saved["topic"] and Topic(**saved["topic"] | {"section": Section(saved["topic"]["section"])})
+    rows = tuple(Row(**row | {"unit": Unit(row["unit"])}) for row in saved["rows"])
+    return Figure(**{field.name: saved[field.name] for field in fields(Figure)} | {"topic": topic, "rows": rows})
 
 
 def conditions() -> str:

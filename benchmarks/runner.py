@@ -14,42 +14,25 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
 from benchmarks import page, results
 from benchmarks.figure import BenchmarkError, Figure, how_notes
 from benchmarks.figures import (
     bulk,
-    commands,
-    compression,
     contention,
     cost,
     delays,
-    encoding,
-    fanferro,
+    features,
     function_sizes,
-    growth,
-    ingest,
     instructions,
-    load_cost,
     loads,
-    orms,
     outbox,
-    partner_file,
     peak_memory,
     peers,
-    postgres,
-    publish_batch,
-    publish_cpu,
-    publish_file,
-    ranged_read,
     reading,
-    reconcile,
     request_counts,
     rows,
-    transactions,
-    uploads,
     worker,
 )
 from benchmarks.stand import Stand
@@ -61,33 +44,18 @@ GROUPS: Final[Mapping[str, Measure]] = {
     "peers": peers.measure,
     "bulk": bulk.measure,
     "worker": worker.measure,
-    "fanferro": fanferro.measure,
-    "postgres": postgres.measure,
+    "features": features.measure,
     "contention": contention.measure,
-    "publish-file": publish_file.measure,
-    "batch": publish_batch.measure,
-    "publish-cpu": publish_cpu.measure,
-    "encoding": encoding.measure,
     "outbox": outbox.measure,
     "delays": delays.measure,
     "memory": peak_memory.measure,
-    "partner-file": partner_file.measure,
     "reading": reading.measure,
     "rows": rows.measure,
-    "ranges": ranged_read.measure,
+    "loads": loads.measure,
     "cost": cost.measure,
-    "compression": compression.measure,
     "requests": request_counts.measure,
     "instructions": instructions.measure,
-    "reconcile": reconcile.measure,
-    "ingest": ingest.measure,
-    "growth": growth.measure,
-    "loads": loads.measure,
-    "load-cost": load_cost.measure,
-    "transactions": transactions.measure,
-    "orms": orms.measure,
-    "uploads": uploads.measure,
-    "commands": commands.measure,
+    "handlers": instructions.measure_handlers,
 }
 
 PLAIN_WIDTH: Final = 140
@@ -130,31 +98,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def with_progress(groups: Mapping[str, Measure]) -> dict[str, list[Figure]]:
     """Run each group of benchmarks and return its results, showing progress on standard error."""
-    columns = (
-        SpinnerColumn(),
-        TextColumn("{task.description}"),
-        BarColumn(),
-        MofNCompleteColumn(),
-        TimeElapsedColumn(),
-    )
-    console = Console(stderr=True)
-    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
-        task = progress.add_task("", total=len(groups))
-        name = ""
+    figures: dict[str, list[Figure]] = {}
+    name = ""
 
-        def say(step: str) -> None:
-            progress.update(task, description=f"{name}: {step}" if step else name)
-            if step and not console.is_terminal:
-                print(f"{name}: {step}", file=sys.stderr, flush=True)
+    def say(step: str) -> None:
+        print(f"{name}: {step}", file=sys.stderr, flush=True)
 
-        figures: dict[str, list[Figure]] = {}
-        with Stand(say) as stand:
-            for name, measure in groups.items():
-                say("")
-                began = time.monotonic()
-                figures[name] = list(measured(name, measure, stand))
-                console.print(f"{name}: took {time.monotonic() - began:.0f} s", highlight=False)
-                progress.advance(task)
+    with Stand(say) as stand:
+        for name, measure in groups.items():
+            began = time.monotonic()
+            figures[name] = list(measured(name, measure, stand))
+            say(f"took {time.monotonic() - began:.0f} s")
     return figures
 
 
@@ -192,7 +146,7 @@ def as_table(figures: Sequence[Figure]) -> Table:
     """
     notes = how_notes(figures)
     table = Table(title="Figures and their limits", title_justify="left")
-    for header in ("Figure", "Value", "Limit", "", "On the page", "Note"):
+    for header in ("Figure", "Value", "Limit", "", "Both sides", "Note"):
         table.add_column(header, overflow="fold")
     for figure in figures:
         limit = figure.shown_limit or "-"

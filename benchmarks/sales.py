@@ -1,21 +1,15 @@
-"""Sample sales files and handwritten parsers, for benchmarking `rows()` and the large-loads guide's PostgreSQL handler.
-
-The handwritten parsers are the baseline that `rows()` is compared with.
-"""
+"""Sample sales files in several styles, and the manual's examples that read them."""
 
 from __future__ import annotations
 
 import csv
-import json
 import runpy
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from functools import cache
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
-
-_Sale = TypeVar("_Sale")
+from typing import Any, Final, NamedTuple
 
 _EXAMPLES: Final = Path(__file__).resolve().parents[1] / "docs/examples"
 _FIRST_DAY: Final = datetime(2016, 1, 1, tzinfo=UTC)
@@ -23,13 +17,14 @@ _DAYS: Final = 3650
 
 
 class Style(NamedTuple):
-    """How a file writes its dates and prices, and how a handwritten loop reads them."""
+    """How a file writes its dates, prices, and notes, and how a handwritten loop reads them."""
 
     date_format: str = "%Y-%m-%d"
     read_date: Callable[[str], date] = date.fromisoformat
     decimals: int = 2
     thousands_separator: str = ""
     read_price: Callable[[str], Decimal] = Decimal
+    note: str = "tea, batch"
 
     @property
     def has_times(self) -> bool:
@@ -51,6 +46,7 @@ STYLES: Final = {
     "thousands": Style(thousands_separator=",", read_price=lambda cell: Decimal(cell.replace(",", ""))),
     "US dates": Style("%m/%d/%Y", _us_date),
     "US timestamps": Style("%m/%d/%Y %H:%M", _us_timestamp),
+    "line breaks": Style(note="tea,\nbatch"),
 }
 
 
@@ -67,19 +63,12 @@ def write_sales(path: Path, rows: int, style: Style = STYLES["standard"]) -> Non
         for number in range(rows):
             moment = _FIRST_DAY + timedelta(days=number * 37 % _DAYS, minutes=number % 1439)
             sold_on = moment.strftime(style.date_format)
-            price = format(_price(number, style.decimals), style.thousands_separator)
-            writer.writerow([f"S-{number:07}", sold_on, price, number % 40 + 1, f"tea, batch {number % 997}"])
+            amount = format(price(number, style.decimals), style.thousands_separator)
+            writer.writerow([f"S-{number:07}", sold_on, amount, number % 40 + 1, f"{style.note} {number % 997}"])
 
 
-def write_amounts(path: Path, rows: int) -> Decimal:
-    """Write a CSV file of shops and amounts for the README's handler, and return their total."""
-    amounts = [_price(number, decimals=2) for number in range(rows)]
-    lines = (f"shop-{number % 97},{amount}\n" for number, amount in enumerate(amounts))
-    path.write_text("shop,amount\n" + "".join(lines), encoding="utf-8")
-    return sum(amounts, Decimal())
-
-
-def _price(number: int, decimals: int) -> Decimal:
+def price(number: int, decimals: int) -> Decimal:
+    """Return the price in a row."""
     return Decimal(number * 7919 % 1_000_000).scaleb(-decimals)
 
 
@@ -94,37 +83,3 @@ def sales_file(folder: Path, size: int) -> Path:
             file.write(rows)
         file.truncate(size)
     return path
-
-
-def write_json_lines(source: Path, target: Path) -> None:
-    """Convert a file from `write_sales` to JSON Lines. Prices and quantities become JSON numbers."""
-    with source.open(encoding="utf-8") as table, target.open("w", encoding="utf-8") as file:
-        for row in csv.DictReader(table):
-            print(json.dumps(row | {"price": float(row["price"]), "quantity": int(row["quantity"])}), file=file)
-
-
-def json_by_hand(lines: Iterable[str], create: Callable[..., _Sale]) -> Iterator[_Sale]:
-    """Parse and convert JSON Lines, without validation."""
-    for line in lines:
-        row = json.loads(line)
-        yield create(
-            id=row["id"],
-            sold_on=date.fromisoformat(row["sold_on"]),
-            price=Decimal(str(row["price"])),
-            quantity=row["quantity"],
-            note=row["note"],
-        )
-
-
-def by_hand(rows: Iterable[dict[str, str]], create: Callable[..., _Sale], style: Style) -> Iterator[_Sale]:
-    """Turn each row of a `csv.DictReader` into a sale object by calling ``create``, without validating the row."""
-    read_date = style.read_date
-    read_price = style.read_price
-    for row in rows:
-        yield create(
-            id=row["id"],
-            sold_on=read_date(row["sold_on"]),
-            price=read_price(row["price"]),
-            quantity=int(row["quantity"]),
-            note=row["note"],
-        )

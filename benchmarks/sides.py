@@ -34,13 +34,11 @@ class Side:
         task: A context manager that warms up and provides a `Round`, as ``module:function``.
         environment: The process's complete environment.
         arguments: The task's keyword arguments, which must be JSON serializable.
-        python: The interpreter, for a side that needs its own virtual environment.
     """
 
     task: str
     environment: Mapping[str, str]
     arguments: Mapping[str, Any]
-    python: str = sys.executable
 
 
 def median_seconds(sides: Sequence[Side], rounds: int) -> list[float]:
@@ -62,7 +60,7 @@ def median_seconds(sides: Sequence[Side], rounds: int) -> list[float]:
 @contextmanager
 def _started(side: Side) -> Iterator[Callable[[str], float]]:
     """Start a side's process, and provide a function that sends it a request and waits for the response."""
-    command = [side.python, "-m", __name__, side.task, json.dumps(side.arguments)]
+    command = [sys.executable, "-m", __name__, side.task, json.dumps(side.arguments)]
     connection, child_end = socket.socketpair()
     connection.settimeout(TIMEOUT_SECONDS)
     with connection, connection.makefile() as responses, tempfile.TemporaryFile() as log:

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import tempfile
 import threading
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
+from benchmarks.certificates import make_certificate
+from benchmarks.far_services import far_services
 from benchmarks.figure import BenchmarkError
 from benchmarks.s3_server import S3Server
 from claim_check_ops.local import EmbeddedAws, EmbeddedAwsError
@@ -69,6 +71,20 @@ class Stand:
             return self._stack.enter_context(EmbeddedPostgres())
         except EmbeddedAwsError as error:
             raise BenchmarkError(str(error)) from error
+
+    @cached_property
+    def tls(self) -> tuple[Path, Path]:
+        """A certificate for loopback, and its key."""
+        paths = (self.folder / "certificate.pem", self.folder / "key.pem")
+        make_certificate(*paths)
+        return paths
+
+    @contextmanager
+    def stand_ins(self, content: int | Path = 0, *, has_tls: bool = False, **options: Any) -> Iterator[dict[str, str]]:
+        """Run `far_services` with these arguments, and provide the environment of a child process that uses them."""
+        with far_services(content, tls=self.tls if has_tls else None, **options) as endpoint:
+            trusted = {"AWS_CA_BUNDLE": str(self.tls[0])} if has_tls else {}
+            yield self.bare_environment() | trusted | {"AWS_ENDPOINT_URL": endpoint}
 
     @staticmethod
     def bare_environment() -> dict[str, str]:

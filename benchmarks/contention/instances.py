@@ -1,4 +1,4 @@
-"""Runs a consumer in a process of its own, as a worker or as an instance of a Lambda function.
+"""Runs a consumer in a process of its own, as an instance of a Lambda function.
 
 As in Lambda, a function's process is killed at its timeout, and is replaced whenever it dies. The instance's temporary
 folder outlives the process.
@@ -21,8 +21,6 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import claim_check
 from benchmarks.figure import BenchmarkError
 from benchmarks.pipeline import HANDLING_SECONDS, VISIBILITY_SECONDS, record
-from claim_check.aws import wiring
-from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
@@ -41,17 +39,16 @@ _READY: Final = "ready"
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """How the consumer runs: in how many processes, in which mode, and whether as a worker or in Lambda."""
+    """How the consumer runs: in how many processes, in which mode, and with which timeout."""
 
     processes: int = 1
     concurrency: int = SQS_MAX_BATCH_ENTRIES
-    is_worker: bool = False
     one_message: bool = False
     timeout_seconds: float = HANDLING_SECONDS
 
 
 class Instance:
-    """A context manager for one worker, or one instance of a function.
+    """A context manager for one instance of a function.
 
     Attributes:
         deaths: How many of its invocations ended with the death of their process.
@@ -68,11 +65,8 @@ class Instance:
         self._poller: threading.Thread | None = None
         self._folder = tempfile.TemporaryDirectory(prefix="claim-check-bench-", ignore_cleanup_errors=True)
         self._pipe, theirs = FORK.Pipe()
-        if setting.is_worker:
-            self._process = FORK.Process(target=_until_orphaned, args=[partial(_serve_as_worker, handle, theirs)])
-        else:
-            serve = partial(_serve_as_function, handle, theirs, setting.timeout_seconds)
-            self._process = FORK.Process(target=_keep_running, args=[serve, self._folder.name])
+        serve = partial(_serve_as_function, handle, theirs, setting.timeout_seconds)
+        self._process = FORK.Process(target=_keep_running, args=[serve, self._folder.name])
 
     def __enter__(self) -> Instance:  # noqa: PYI034 - has no subclasses
         self._process.start()
@@ -89,11 +83,8 @@ class Instance:
         self._pipe.recv()
 
     def start(self, queue: Queue) -> None:
-        if self._setting.is_worker:
-            self._pipe.send("start")
-        else:
-            self._poller = threading.Thread(target=self._poll, args=[queue], daemon=True)
-            self._poller.start()
+        self._poller = threading.Thread(target=self._poll, args=[queue], daemon=True)
+        self._poller.start()
 
     def wait_for_last_invocation(self) -> None:
         """Wait until ``deaths`` is final. Other instances may drain the queue while this one replaces its process."""
@@ -148,13 +139,6 @@ def _until_orphaned(serve: Callable[[], None]) -> None:
 
     threading.Thread(target=exit_with_parent, daemon=True).start()
     serve()
-
-
-def _serve_as_worker(handler: Handler, pipe: Connection) -> None:
-    worker = wiring.worker(ConsumerSettings.from_environment(os.environ), handler=handler)
-    pipe.send(_READY)
-    pipe.recv()
-    worker.run()
 
 
 def _serve_as_function(handler: Handler, pipe: Connection, timeout_seconds: float) -> None:

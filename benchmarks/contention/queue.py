@@ -48,10 +48,6 @@ class Queue:
 
     def answer(self, action: str, request: dict[str, Any]) -> dict[str, Any]:
         """Carry out a request, and return the response body."""
-        if action == "ReceiveMessage":
-            count = request["MaxNumberOfMessages"]
-            messages = self.receive(count, request["VisibilityTimeout"], wait_seconds=request["WaitTimeSeconds"])
-            return {"Messages": messages}
         for entry in request["Entries"]:
             if action == "DeleteMessageBatch":
                 self.delete(entry["ReceiptHandle"])

@@ -37,11 +37,7 @@ BASELINE: Final = "one-message"
 SETTINGS: Final[Mapping[str, Setting]] = {
     BASELINE: Setting(one_message=True),
     "lambda": Setting(),
-    "four": Setting(processes=4),
-    "worker": Setting(is_worker=True),
-    "ten": Setting(processes=10),
     "one-message-ten": Setting(processes=10, one_message=True),
-    "one-message-thirty": Setting(processes=30, one_message=True),
 }
 
 

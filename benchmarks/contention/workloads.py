@@ -1,4 +1,4 @@
-"""Handlers whose messages compete for rows, and controls whose messages rarely or never do.
+"""Handlers whose messages compete for rows, and a control whose messages rarely do.
 
 Each payload is a list of keys, and each handler adds one to the ``amount`` of each key. So once a backlog has drained,
 the amounts must add up to the number of keys in it.
@@ -19,10 +19,7 @@ from claim_check import Message, Table, Transaction, sql
 TABLE: Final = "totals"
 CREATE_TABLE: Final = b"CREATE TABLE totals (key int PRIMARY KEY, amount int NOT NULL)"
 WORK_SECONDS: Final = 0.05
-"""How long a control's handler waits between its read and its write, as if it called another service."""
-
-SLOW_WORK_SECONDS: Final = 0.4
-"""The same wait in the partly contended workloads."""
+"""How long the control's handler waits between its read and its write, as if it called another service."""
 
 _TOTALS: Final = Table(TABLE, "pk")
 _ROWS: Final = Table("rows", "pk")
@@ -59,24 +56,6 @@ class Workload:
         return max(1, round(seconds / self.message_seconds))
 
 
-def _own_key(number: int) -> list[int]:
-    return [number]
-
-
-def _ten_in_a_hundred_share_a_key(number: int) -> list[int]:
-    return [0 if number % 100 in range(10) else number]
-
-
-def _three_share_each_key(number: int) -> list[int]:
-    return [number // 3]
-
-
-def _one_pair_in_fifty_deadlocks(number: int) -> list[int]:
-    if number % 50 == 1:
-        return [2 * number - 1, 2 * number - 2]  # the previous message's keys, reversed
-    return [2 * number, 2 * number + 1]
-
-
 def _upsert(keys: list[int], tx: sql.Transaction) -> None:
     for key in keys:
         tx.connection.execute(_ADD, [key])
@@ -86,26 +65,15 @@ def _upsert_all(message: Message, tx: sql.Transaction) -> None:
     _upsert(message.json(), tx)
 
 
-def _upsert_two_slowly(message: Message, tx: sql.Transaction) -> None:
-    first, second = message.json()
-    _upsert([first], tx)
-    time.sleep(SLOW_WORK_SECONDS)
-    _upsert([second], tx)
-
-
 def _upsert_in_batches(message: Message, tx: sql.Transaction) -> None:
     tx.load(message.json(), _upsert)
 
 
-def _increment_row(isolation: IsolationLevel, work_seconds: float) -> Callable[[Message, sql.Transaction], None]:
-    def handle(message: Message, tx: sql.Transaction) -> None:
-        [key] = message.json()
-        tx.connection.isolation_level = isolation
-        row = tx.connection.execute("SELECT amount FROM totals WHERE key = %s", [key]).fetchone()
-        time.sleep(work_seconds)
-        tx.connection.execute(_SET, [key, row[0] + 1 if row else 1])
-
-    return handle
+def _increment_serializably(message: Message, tx: sql.Transaction) -> None:
+    [key] = message.json()
+    tx.connection.isolation_level = IsolationLevel.SERIALIZABLE
+    row = tx.connection.execute("SELECT amount FROM totals WHERE key = %s", [key]).fetchone()
+    tx.connection.execute(_SET, [key, row[0] + 1 if row else 1])
 
 
 def _add(message: Message, tx: Transaction) -> None:
@@ -122,48 +90,23 @@ def _load_with_shared_total(message: Message, tx: Transaction) -> None:
     tx.load(message.json(), save, size=10)
 
 
-def _compute(seconds: float) -> None:
-    ends_at = time.thread_time() + seconds
-    while time.thread_time() < ends_at:
-        pass
-
-
-def _increment_item(
-    work_seconds: float, work: Callable[[float], None] = time.sleep
-) -> Callable[[Message, Transaction], None]:
+def _increment_item(work_seconds: float) -> Callable[[Message, Transaction], None]:
     def handle(message: Message, tx: Transaction) -> None:
         [key] = message.json()
         item = tx.get(_TOTALS, {"pk": str(key)}) or {"pk": str(key), "amount": 0}
-        work(work_seconds)
+        time.sleep(work_seconds)
         tx.put(_TOTALS, item | {"amount": item["amount"] + 1})
 
     return handle
 
 
-_SLOW_ROW: Final = _increment_row(IsolationLevel.REPEATABLE_READ, WORK_SECONDS)
-_SLOW_ITEM: Final = _increment_item(WORK_SECONDS)
-
 CONTENDED: Final[Mapping[str, Workload]] = {
     "upserts": Workload("PostgreSQL", _upsert_all, 2000, 200, 0.33),
     "upsert-loads": Workload("PostgreSQL", _upsert_in_batches, 2000, 200, 0.33),
     "transfers": Workload("PostgreSQL", _upsert_all, 10, 2, 0.012),
-    "serializable": Workload("PostgreSQL", _increment_row(IsolationLevel.SERIALIZABLE, 0), 1, 1, 0.012),
+    "serializable": Workload("PostgreSQL", _increment_serializably, 1, 1, 0.012),
     "add": Workload("DynamoDB", _add, 1, 1, 0.027),
     "shared-total": Workload("DynamoDB", _load_with_shared_total, 100, 100, 0.17),
     "get-put": Workload("DynamoDB", _increment_item(0), 1, 1, 0.04),
 }
-CONTROLS: Final[Mapping[str, Workload]] = {
-    "independent-postgres": Workload("PostgreSQL", _SLOW_ROW, _own_key, 1, 0.062),
-    "rare-postgres": Workload("PostgreSQL", _SLOW_ROW, 300, 1, 0.062),
-    "independent-dynamodb": Workload("DynamoDB", _SLOW_ITEM, _own_key, 1, 0.09),
-    "rare-dynamodb": Workload("DynamoDB", _SLOW_ITEM, 300, 1, 0.09),
-}
-PARTLY_CONTENDED: Final[Mapping[str, Workload]] = {
-    "bursts": Workload("DynamoDB", _increment_item(SLOW_WORK_SECONDS), _ten_in_a_hundred_share_a_key, 1, 0.44),
-    "orders": Workload("DynamoDB", _increment_item(SLOW_WORK_SECONDS), _three_share_each_key, 1, 0.44),
-    "few-deadlocks": Workload("PostgreSQL", _upsert_two_slowly, _one_pair_in_fifty_deadlocks, 2, 0.42),
-}
-COMPUTING: Final[Mapping[str, Workload]] = {
-    "get-compute-put": Workload("DynamoDB", _increment_item(0.2, _compute), 1, 1, 0.24),
-}
-WORKLOADS: Final = {**CONTENDED, **CONTROLS, **PARTLY_CONTENDED, **COMPUTING}
+WORKLOADS: Final = {**CONTENDED, "rare-dynamodb": Workload("DynamoDB", _increment_item(WORK_SECONDS), 300, 1, 0.09)}

@@ -1,8 +1,8 @@
 """Compares `@batched` with Powertools and with a hand-written bulk handler, against an API that takes 100 ms a call.
 
-Each side gets 500 small messages in invocations of 50, on the one core that 1,769 MiB buys, and sends each order
-to the API. This library and Powertools skip duplicates, with two calls to DynamoDB for each message.
-Powertools calls the API for each message. The hand-written handler calls it once for each invocation, and skips none.
+Each side gets 200 small messages in invocations of 50, on the one core that 1,769 MiB buys, and sends each order
+to the API. All three skip duplicates, by writing to DynamoDB before and after the call. Powertools calls the API for
+each message. The hand-written handler claims its messages on threads, calls the API once, and completes them in bulk.
 """
 
 from __future__ import annotations
@@ -11,13 +11,16 @@ import itertools
 import json
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 
+import boto3
+from botocore.config import Config
+
 import claim_check
 from benchmarks import cpu_share
-from benchmarks.certificates import make_certificate
-from benchmarks.far_services import SQS_SECONDS, far_services
+from benchmarks.far_services import SQS_SECONDS
 from benchmarks.figure import Figure
 from benchmarks.figures import peers
 from benchmarks.orders import order_json
@@ -30,34 +33,30 @@ from claim_check.spec.limits import KIB
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
-MESSAGES: Final = 500
+MESSAGES: Final = 200
 BATCH_SIZE: Final = 50
 API_SECONDS: Final = 0.1
 
-_TOPIC: Final = Topic(Section.CONSUMING, "500 messages to a bulk API", "The other handler")
+_WRITES_PER_CALL: Final = 25
+"""The most items that ``BatchWriteItem`` accepts."""
+
+_TOPIC: Final = Topic(Section.CONSUMING, "`@batched` vs. other handlers", "Other handler")
 _HOW: Final = (
-    "The API takes 100 ms for each call. [`@batched`](guides/batches.md) sends 50 items at a time, at 1,769 MiB. "
-    "Powertools makes a call for each message. The hand-written handler makes one for 50, but doesn't skip duplicates."
+    f"All sides skip duplicates, and send {MESSAGES} messages to an API that takes 100 ms per call. "
+    f"[`@batched`](guides/batches.md) and the bulk handler send {BATCH_SIZE} at a time, and Powertools sends one."
 )
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
     """Time the three sides once each."""
-    tls = (stand.folder / "bulk-certificate.pem", stand.folder / "bulk-key.pem")
-    make_certificate(*tls)
     budget = memory_for_payloads(cpu_share.FULL_CORE_MIB)
-    variables = peers.lambda_environment(stand) | {"AWS_CA_BUNDLE": str(tls[0])}
-    variables |= ConsumerSettings.to_environment(memory_budget_bytes=budget, one_message=False, concurrency=BATCH_SIZE)
-    with far_services(sqs_seconds=SQS_SECONDS, tls=tls) as endpoint:
-        sides = [
-            Side(f"{__name__}:side", variables | {"AWS_ENDPOINT_URL": endpoint}, {"name": name}) for name in _SIDES
-        ]
+    settings = ConsumerSettings.to_environment(memory_budget_bytes=budget, one_message=False, concurrency=BATCH_SIZE)
+    with stand.stand_ins(sqs_seconds=SQS_SECONDS, has_tls=True) as variables:
+        environment = peers.lambda_environment(stand) | variables | settings
+        sides = [Side(f"{__name__}:side", environment, {"name": name}) for name in _SIDES]
         ours, powertools, by_hand = median_seconds(sides, rounds=1)
-    row = Row("Powertools with idempotency", Unit.SECONDS, ours, powertools)
-    name = "time of 500 messages to a bulk API"
-    yield Figure.at_most(f"{name} : Powertools", round(row.ratio, 2), 0.2, unit="x", how=_HOW).on_page(_TOPIC, row)
-    row = Row("A hand-written bulk handler", Unit.SECONDS, ours, by_hand)
-    yield Figure.noted(f"{name} : by hand", round(row.ratio, 2), unit="x", how=_HOW).on_page(_TOPIC, row)
+    yield Figure.comparing(Row("A bulk API, Powertools", Unit.SECONDS, ours, powertools), _TOPIC, how=_HOW, goal=0.2)
+    yield Figure.comparing(Row("A bulk API, a boto3 bulk handler", Unit.SECONDS, ours, by_hand), _TOPIC, how=_HOW)
 
 
 @contextmanager
@@ -114,8 +113,27 @@ def _powertools() -> peers.Entry:
 
 
 def _by_hand() -> peers.Entry:
+    dynamodb = boto3.client("dynamodb", config=Config(max_pool_connections=BATCH_SIZE))
+    threads = ThreadPoolExecutor(BATCH_SIZE)
+
+    def item(record: Any, state: str) -> Any:
+        return {"pk": {"S": record["messageId"]}, "state": {"S": state}}
+
+    def is_new(record: Any) -> bool:
+        try:
+            dynamodb.put_item(
+                TableName="inbox", Item=item(record, "STARTED"), ConditionExpression="attribute_not_exists(pk)"
+            )
+        except dynamodb.exceptions.ConditionalCheckFailedException:
+            return False
+        return True
+
     def entry(event: Any, _context: Any) -> Any:
-        _call_api([_order_in(record["body"]) for record in event["Records"]])
+        records = list(itertools.compress(event["Records"], threads.map(is_new, event["Records"])))
+        _call_api([_order_in(record["body"]) for record in records])
+        writes: Any = [{"PutRequest": {"Item": item(record, "DONE")}} for record in records]
+        for first in range(0, len(writes), _WRITES_PER_CALL):
+            dynamodb.batch_write_item(RequestItems={"inbox": writes[first : first + _WRITES_PER_CALL]})
         return {"batchItemFailures": []}
 
     return entry

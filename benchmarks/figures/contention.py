@@ -10,21 +10,24 @@ Failed messages are redelivered after their backoff.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
-from benchmarks.contention.comparison import SECONDS, Comparison, compare, described
+from benchmarks.contention.run import BASELINE, Result, drain
 from benchmarks.contention.workloads import CONTENDED, WORKLOADS
-from benchmarks.figure import Figure
+from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.stand import Stand
 
+SECONDS: Final = 15.0
+"""Roughly how long a backlog takes in one process."""
+
+LIMIT_SECONDS: Final = 300.0
+"""A backlog that isn't drained by then is stuck, and has no time to report."""
+
 GOAL: Final = 1.5
-LIMIT: Final = 2.0
 CONTROL_GOAL: Final = 0.3
-CONTROL_LIMIT: Final = 0.5
-"""A control that takes longer than this has lost most of the benefit of concurrency."""
 
 _SETTINGS: Final = ("one-message-ten", "lambda")
 _LABELS: Final = {
@@ -34,39 +37,39 @@ _LABELS: Final = {
     "rare-dynamodb": "Rare conflicts in DynamoDB",
 }
 _TOPIC: Final = Topic(Section.CONSUMING, "Conflicting messages vs. one at a time", "One process", "Concurrent")
-_HOW: Final = "The time to drain a backlog in ten processes or on ten threads, whichever is slower."
+_HOW: Final = (
+    "Both sides drain the same backlog. The concurrent one has ten processes or ten threads, whichever is slower."
+)
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
     """Measure all workloads at the same time, because each spends most of its time waiting."""
-
-    def runs_of(workload: str) -> list[Comparison]:
-        stand.say(workload)
-        with Stand() as own:  # one PostgreSQL server doesn't accept enough connections for several workloads
-            _, *runs = compare(own, workload, _SETTINGS, messages=WORKLOADS[workload].messages_for(SECONDS))
-        return runs
-
     with ThreadPoolExecutor(len(_LABELS)) as threads:
-        for runs in threads.map(runs_of, _LABELS):
-            yield from figures_of(runs)
+        stand.say(", ".join(_LABELS))
+        for figures in threads.map(_figures, _LABELS):
+            yield from figures
 
 
-def figures_of(runs: Sequence[Comparison]) -> Iterator[Figure]:
-    """Yield a figure for each run of one workload, and the worst run as a row of the page."""
-    yield from map(_figure, runs)
-    worst = max(runs, key=lambda run: run.ratio)
-    row = Row(_LABELS[worst.workload], Unit.SECONDS, worst.result.seconds, worst.baseline.seconds)
-    yield Figure.noted(f"worst ratio of {worst.workload}", round(row.ratio, 2), unit="x", how=_HOW).on_page(_TOPIC, row)
+def _figures(workload: str) -> list[Figure]:
+    """Return a goal for each setting of one workload, and the slower setting as a row of the page."""
+    with Stand() as own:  # one PostgreSQL server doesn't accept enough connections for several workloads
+        baseline = _drained(own, workload, BASELINE)
+        results = {setting: _drained(own, workload, setting) for setting in _SETTINGS}
+    goal = GOAL if workload in CONTENDED else CONTROL_GOAL
+    figures = []
+    for setting, result in results.items():
+        name = f"time for {workload}, {setting} : one process"
+        how = f"{result.messages} messages, {result.calls} handler calls, {result.failed_deliveries} failed deliveries"
+        how += f", {result.write_units} billed write units" if result.write_units else ""
+        figures.append(Figure.at_most(name, round(result.seconds / baseline.seconds, 2), goal, unit="x", how=how))
+    row = Row(_LABELS[workload], Unit.SECONDS, max(result.seconds for result in results.values()), baseline.seconds)
+    return [*figures, Figure.comparing(row, _TOPIC, how=_HOW)]
 
 
-def _figure(run: Comparison) -> Figure:
-    """Return a goal for a run that is within its limit, and a failed regression check for any other run."""
-    name = f"time for {run.workload}, {run.setting} : one process"
-    how = f"{described(run)}. One process took {run.baseline.seconds:.1f} s."
-    if run.failure:
-        return Figure.exactly(name, run.failure, "all processed", how=how)
-    goal, limit = (GOAL, LIMIT) if run.workload in CONTENDED else (CONTROL_GOAL, CONTROL_LIMIT)
-    ratio = round(run.ratio, 2)
-    if ratio > limit:
-        return Figure.at_most(name, ratio, limit, unit="x", how=how)
-    return Figure.at_most(name, ratio, goal, unit="x", how=how).as_goal()
+def _drained(stand: Stand, workload: str, setting: str) -> Result:
+    messages = WORKLOADS[workload].messages_for(SECONDS)
+    result = drain(stand, workload, setting, messages=messages, limit_seconds=LIMIT_SECONDS)
+    if result.left or result.dead_letters:
+        lost = f"{result.left} were left and {result.dead_letters} were dead-lettered"
+        raise BenchmarkError(f"{workload}, {setting}: of {messages} messages, {lost}.")
+    return result

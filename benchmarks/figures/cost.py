@@ -2,7 +2,9 @@
 
 Each side handles 30 inline JSON orders of 1 kB with random values, one per invocation and under steady load, with a
 handler that writes nothing. The prices cover writes, and storage with backups for the default retention. By default,
-the inbox keeps each message so that you can rerun it.
+the inbox keeps each message so that you can rerun it. To match that, Powertools stores the message as its result.
+
+The bytes that gzip saves in S3 are measured here too, with an order of 2 MB.
 """
 
 from __future__ import annotations
@@ -10,24 +12,25 @@ from __future__ import annotations
 import time
 import uuid
 from collections.abc import Iterator
-from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from aws_lambda_powertools.utilities import idempotency
 
 from benchmarks import child
-from benchmarks.figure import Figure
-from benchmarks.orders import order_event
+from benchmarks.figure import Figure, Tally
+from benchmarks.orders import order_event, order_json
 from benchmarks.page_rows import Row, Section, Topic, Unit
-from benchmarks.pipeline import Pipeline, handle
+from benchmarks.pipeline import BUCKET, Pipeline, handle
 from benchmarks.write_units import WriteUnits
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.dynamodb.inbox import STEADY_SECONDS
+from claim_check.payloads import PayloadStore
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import DAY_SECONDS
+from claim_check.testing import InMemoryObjects
 from claim_check_ops.plan import RETENTION_DAYS
 from claim_check_ops.plan.costs import dynamodb_cost
 
@@ -38,8 +41,10 @@ MESSAGES: Final = 30
 _WORKLOAD: Final = f"{MESSAGES} JSON orders with random values, and a handler that writes nothing"
 _TOPIC: Final = Topic(Section.COST, "The DynamoDB inbox vs. Powertools", "Powertools")
 _PRICE_METHOD: Final = (
-    "DynamoDB's writes and storage for messages of 1 kB. By default, the inbox keeps them for reruns."
+    "DynamoDB's writes and storage for a million messages of 1 kB. Both sides skip duplicates. By default, only this "
+    "library keeps messages for reruns."
 )
+_GZIP: Final = Topic(Section.COST, "Compressed vs. uncompressed JSON", "Uncompressed", ours="With gzip")
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
@@ -53,13 +58,13 @@ def measure(stand: Stand) -> Iterator[Figure]:
     for case, name in (("1 kB", "1 kB inline"), ("not kept", "1 kB inline, keep_messages=False")):
         how = f"{_WORKLOAD}, under steady load: {units[case]:g} : {units['Powertools']:g} write units for each"
         ratio = round(units[case] / units["Powertools"], 2)
-        yield Figure.at_most(f"inbox write units, {name} : Powertools", ratio, 1.3, unit="x", how=how)
-        label = "A million messages" if case == "1 kB" else "With `keep_messages=False`"
-        row = Row(label, Unit.USD, usd[case], usd["Powertools"])
-        title = f"inbox cost with storage, {name} : Powertools"
-        figure = Figure.at_most(title, round(row.ratio, 2), 1.3, unit="x", how=_PRICE_METHOD)
-        # Both cases appear on the page, but the keep_messages=False one stays a regression check.
-        yield replace(figure.on_page(_TOPIC, row), is_goal=case == "1 kB")
+        yield Figure.at_most(f"inbox, {name} : Powertools", ratio, 1.3, unit=Tally.TIMES_THE_WRITE_UNITS, how=how)
+    row = Row("Both keep the messages", Unit.USD, usd["1 kB"], usd["Powertools, kept"])
+    yield Figure.comparing(row, _TOPIC, how=_PRICE_METHOD)
+    row = Row("Neither keeps them", Unit.USD, usd["not kept"], usd["Powertools"])
+    name = "inbox with storage, keep_messages=False : Powertools"
+    figure = Figure.at_most(name, round(row.ratio, 2), 1.3, unit=Tally.TIMES_THE_BILL, how=_PRICE_METHOD)
+    yield figure.on_page(_TOPIC, row)
     yield Figure.noted(
         "inbox write units of a new or idle function : Powertools",
         round(units["new"] / units["Powertools"], 2),
@@ -72,13 +77,26 @@ def measure(stand: Stand) -> Iterator[Figure]:
         1,
         unit="x",
         how=f"{_WORKLOAD}: {units['1.4 kB']:g} : {units['3 kB']:g}. Only the smaller message is kept for a rerun",
-    ).as_goal()
+    )
+    yield _compression(order_json(2_000_000, 0))
+
+
+def _compression(content: bytes) -> Figure:
+    objects = InMemoryObjects()
+    claim = PayloadStore(BUCKET, objects=objects, compression="gzip").put(content)
+    row = Row(
+        "Size in S3", Unit.MEGABYTES, len(objects.content(BUCKET, claim.key) or content) / 1e6, len(content) / 1e6
+    )
+    how = "Both sides store the same generated order."
+    figure = Figure.at_most("JSON with gzip : without", round(row.ratio, 3), 0.2, unit=Tally.TIMES_THE_BYTES, how=how)
+    return figure.on_page(_GZIP, row)
 
 
 def count() -> dict[str, tuple[float, float]]:
     """Return the write units and stored bytes per message for each case."""
     return {
         "Powertools": powertools(1000),
+        "Powertools, kept": powertools(1000, keep_messages=True),
         "1 kB": ours(1000),
         "not kept": ours(1000, keep_messages=False),
         "new": ours(1000, steady=False),
@@ -113,27 +131,27 @@ def ours(size: int, *, keep_messages: bool = True, steady: bool = True) -> tuple
     return counter.take() / MESSAGES, counter.average_bytes(pipeline.inbox)
 
 
-def powertools(size: int) -> tuple[float, float]:
+def powertools(size: int, *, keep_messages: bool = False) -> tuple[float, float]:
     """Return the DynamoDB write units and stored bytes per message for Powertools' idempotency utility.
 
-    The utility wraps a function that does nothing, and uses the message ID as the idempotency key.
+    The idempotency key is the message ID. With ``keep_messages``, the function returns the message's body.
     """
     clients = Clients()
     pipeline = Pipeline.make(clients, uuid.uuid4().hex)
     store = idempotency.DynamoDBPersistenceLayer(pipeline.inbox, key_attr="pk", boto3_client=clients.dynamodb)
     context: Any = SimpleNamespace(get_remaining_time_in_millis=lambda: 60_000)
     config = idempotency.IdempotencyConfig(event_key_jmespath="messageId", lambda_context=context)
+
+    def respond(record: dict[str, Any]) -> Any:
+        return record["body"] if keep_messages else None
+
     process = idempotency.idempotent_function(
-        _process, data_keyword_argument="record", persistence_store=store, config=config
+        respond, data_keyword_argument="record", persistence_store=store, config=config
     )
     counter = WriteUnits(clients.dynamodb, reader=clients.session.client("dynamodb"))
     for record in _records(pipeline, size, MESSAGES):
         process(record=record)
     return counter.take() / MESSAGES, counter.average_bytes(pipeline.inbox)
-
-
-def _process(record: dict[str, Any]) -> None:
-    """Do nothing with a message."""
 
 
 def _records(pipeline: Pipeline, size: int, number: int) -> list[dict[str, Any]]:

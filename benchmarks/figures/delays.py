@@ -1,8 +1,9 @@
 """Measures how late delayed events are when many fall due at the same instant, and what that does to ordinary events.
 
-PostgreSQL is real, and holds twice as many events that aren't due yet. The stand-in for DynamoDB stores nothing, so its
-index is imitated, and only a standard queue is measured. The sweep runs on a whole core. A function has a share of one,
-so the time that the same CPU work takes on that share is reported too.
+PostgreSQL is real, and holds twice as many events that aren't due yet. The other side is the same relay and table with
+a backlog of ordinary events. The stand-in for DynamoDB stores nothing, so its index is imitated, and only a standard
+queue is measured. The sweep runs on a whole core. A function has a share of one, so the rate that the same CPU work
+allows on that share is reported too.
 """
 
 from __future__ import annotations
@@ -13,12 +14,15 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child, large_tables
-from benchmarks.far_services import SQS_SECONDS, far_services
+from benchmarks.cpu_share import FULL_CORE_MIB
+from benchmarks.far_services import SQS_SECONDS
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.outbox import item_of, settings_of
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
@@ -32,13 +36,14 @@ if TYPE_CHECKING:
     from claim_check.messages.delivery import OutgoingMessage, SendResult
     from claim_check.outbox.rows import OutboxRow, OutboxStore
     from claim_check.settings import RelaySettings
+    from claim_check.sql import Database
 
-EVENTS: Final = 100_000
+EVENTS: Final = 20_000
 GROUPS: Final = 1000
-DYNAMODB_SHARE: Final = 10
-"""DynamoDB is measured with one in this many events, because its time is proportional to their number."""
+DYNAMODB_EVENTS: Final = 5000
 
-_CORE_MIB: Final = 1769
+_TOPIC: Final = Topic(Section.FEATURES, "Delayed vs. ordinary events", "Ordinary", ours="Delayed")
+_HOW: Final = f"The time for a PostgreSQL outbox to send {EVENTS:,} events that are all due at once, on a whole core."
 _POSTGRES_SWEEP_MIB: Final = 256
 _RUN_SECONDS: Final = 60
 _ORDINARY_SECONDS: Final = 0.5
@@ -50,43 +55,57 @@ WHERE due_at < now()
 """
 
 
-def measure(stand: Stand, events: int = EVENTS) -> Iterator[Figure]:
-    """Measure the seconds from the due time of ``events`` delayed events until the last one is sent."""
-    url = large_tables.url_of(stand.postgres.url, "delays")
-    large_tables.new_database(stand.postgres.url, "delays").close()
-    with far_services(sqs_seconds=SQS_SECONDS) as endpoint:
-        environment = stand.bare_environment() | {"AWS_ENDPOINT_URL": endpoint}
-        for kind, groups in {"standard queue": 0, f"{GROUPS:,} FIFO groups": GROUPS}.items():
-            task = f"{__name__}:in_postgres"
-            found = child.run(task, environment=environment, timeout=1800, url=url, events=events, groups=groups)
-            yield _lateness(f"PostgreSQL, {kind}", events, found, _POSTGRES_SWEEP_MIB)
+def measure(stand: Stand) -> Iterator[Figure]:
+    """Measure the seconds from the due time of many delayed events until the last one is sent."""
+    url = large_tables.new_url(stand.postgres.url)
+    with stand.stand_ins(sqs_seconds=SQS_SECONDS) as environment:
+        for kind, groups in {"A standard queue": 0, f"{GROUPS:,} FIFO groups": GROUPS}.items():
+            stand.say(kind)
+            run = partial(child.run, environment=environment, url=url, events=EVENTS, groups=groups)
+            found = run(f"{__name__}:in_postgres")
+            row = Row(kind, Unit.SECONDS, found["late"], run(f"{__name__}:ordinary_seconds"))
+            yield Figure.comparing(row, _TOPIC, how=_HOW)
+            yield _rate(f"{kind}, PostgreSQL", EVENTS / found["cpu"], _POSTGRES_SWEEP_MIB)
             how = f"The longest wait of the events that were staged meanwhile, one every {_ORDINARY_SECONDS} s."
-            name = f"an ordinary event's wait during that burst, {kind}"
-            yield Figure.at_most(name, round(found["wait"], 1), 5, unit="s", how=how).as_goal()
-        sample = events // DYNAMODB_SHARE
-        found = child.run(f"{__name__}:in_dynamodb", environment=environment, events=sample)
-    scaled = {name: seconds * DYNAMODB_SHARE for name, seconds in found.items()}
-    yield _lateness(f"DynamoDB, standard queue, scaled from {sample:,}", events, scaled, _CORE_MIB)
+            name = f"{kind}: an ordinary event's wait during that burst"
+            yield Figure.at_most(name, round(found["wait"], 1), 5, unit="s", how=how)
+        found = child.run(f"{__name__}:in_dynamodb", environment=environment, events=DYNAMODB_EVENTS)
+    yield _rate("A standard queue, DynamoDB", DYNAMODB_EVENTS / found["cpu"], FULL_CORE_MIB)
 
 
-def _lateness(kind: str, events: int, found: dict[str, float], memory_mib: int) -> Figure:
-    how = (
-        f"On a whole core, of which the sweep used {found['cpu']:.0f} s. A sweep function with "
-        f"{memory_mib} MiB needs {found['cpu'] * _CORE_MIB / memory_mib:.0f} s for that much CPU time."
-    )
-    return Figure.noted(
-        f"the last of {events:,} delayed events is late, {kind}", round(found["late"]), unit="s", how=how
-    )
+def _rate(kind: str, per_cpu_second: float, memory_mib: int) -> Figure:
+    rate = round(per_cpu_second * memory_mib / FULL_CORE_MIB)
+    how = "Calculated from the sweep's CPU time, and the share of a core that its function has."
+    return Figure.noted(f"{kind}: delayed events sent at {memory_mib:,} MiB", rate, unit="/s", how=how)
+
+
+def ordinary_seconds(url: str, events: int, groups: int) -> float:
+    """Return the time to send a backlog of events without a delay."""
+    with closing(large_tables.connect(url)) as application:
+        _fill(application, events, groups, state="PENDING")
+    relay = wiring.relay(settings_of(url, fifo=bool(groups)))
+    began = time.monotonic()
+    left = events
+    while left and (sent := relay.run(remaining_seconds=_RUN_SECONDS).sent):
+        left -= sent
+    if left:
+        raise BenchmarkError(f"{events - left} of {events} ordinary events were sent")
+    return time.monotonic() - began
+
+
+def _fill(database: Database, events: int, groups: int, *, state: str) -> None:
+    """Replace the outbox's rows with ``events`` that can be sent now, and twice as many that are due tomorrow."""
+    large_tables.empty(database)
+    large_tables.fill_outbox(database, 2 * events, state="SCHEDULED", groups=groups, due_in=86_400)
+    large_tables.fill_outbox(database, events, state=state, groups=groups, due_in=0 if state == "SCHEDULED" else None)
+    database.execute(_LABEL)
+    large_tables.analyze(database)
 
 
 def in_postgres(url: str, events: int, groups: int) -> dict[str, float]:
     """Send a burst while ordinary events are staged. Return its seconds, its CPU time, and their longest wait."""
     with closing(large_tables.connect(url)) as application:
-        large_tables.empty(application)
-        large_tables.fill_outbox(application, 2 * events, state="SCHEDULED", groups=groups, due_in=86_400)
-        large_tables.fill_outbox(application, events, state="SCHEDULED", groups=groups, due_in=0)
-        application.execute(_LABEL)
-        large_tables.analyze(application)
+        _fill(application, events, groups, state="SCHEDULED")
         done = threading.Event()
         staged_at: list[float] = []
 

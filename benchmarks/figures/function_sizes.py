@@ -3,14 +3,13 @@
 `peers` defines both sides. A small message holds 1 KiB of JSON. The other payloads are in S3, which responds in 50 ms
 and transfers 90 MB/s on each connection. For JSON, the handler parses an order and adds up its items. A file is saved
 to disk, with `message.download()` or with boto3's `download_fileobj`. Both sides connect over TLS, and check the
-SHA-256 of each payload in S3. With gzip, this library downloads and decompresses a CSV file, while the other side
-downloads the original. Each side runs in its own process, and each result is the median of alternating rounds.
+SHA-256 of each payload in S3. With gzip, both decompress a CSV file with isal while they download it. Each side runs in
+its own process, and each result is the median of alternating rounds.
 
 Lambda gives a function one core at 1,769 MiB, and 0.29 of one at the default of 512 MiB. To imitate that, `cpu_share`
 stops each side whenever it has used its share of a 20 ms period. The stand-ins aren't limited.
 
-On a FIFO queue, this library also shortens each message's visibility timeout, so that a crash doesn't block its group
-for long. It does the same once for a batch of ten on threads, which Powertools processes one at a time.
+Powertools handles a batch of ten one message at a time, because it has no threads.
 """
 
 from __future__ import annotations
@@ -25,9 +24,8 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child, cpu_share
-from benchmarks.certificates import make_certificate
 from benchmarks.cpu_share import FULL_CORE_MIB
-from benchmarks.far_services import SQS_SECONDS, far_services
+from benchmarks.far_services import SQS_SECONDS
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures import peers
 from benchmarks.orders import order_json
@@ -62,7 +60,7 @@ _HOW: Final = {
         "This is the default. The times include waiting for AWS, on the share of a core that the memory size buys. "
         "Both sides skip duplicates, verify the payload, and write one item."
     ),
-    _THREADS: "[Threads](guides/threads.md) are an opt-in. They overlap only waiting, so small functions gain less.",
+    _THREADS: "The same work with [threads](guides/threads.md), which Powertools lacks. They overlap only waiting.",
 }
 
 
@@ -77,17 +75,12 @@ class Case:
     """The size of each payload in S3, or 0 for inline payloads."""
     has_files: bool = False
     is_gzip: bool = False
-    """Whether this library reads a compressed object. The other side never does."""
     rounds: int = ROUNDS
-    fifo: bool = False
     goal: float | None = None
 
     def variables(self) -> dict[str, str]:
         """Return the environment variables of such a function."""
-        suffix = ".fifo" if self.fifo else ""
         return {"AWS_LAMBDA_FUNCTION_MEMORY_SIZE": str(self.memory_mib)} | ConsumerSettings.to_environment(
-            queue_url=peers.SETTINGS["CLAIM_CHECK_QUEUE_URL"] + suffix,
-            dlq_url=peers.SETTINGS["CLAIM_CHECK_DLQ_URL"] + suffix,
             memory_budget_bytes=memory_for_payloads(self.memory_mib),
             one_message=self.one_message,
         )
@@ -109,9 +102,8 @@ def _gzip_file(megabytes: int, memory_mib: int, *, goal: float) -> Case:
 
 CASES: Final = (
     Case("a small message", goal=1.1),
-    Case("a small FIFO message", fifo=True),
     _json(2, DEFAULT_MEMORY_MIB, rounds=9),
-    _json(20, DEFAULT_MEMORY_MIB, rounds=5),
+    _json(20, DEFAULT_MEMORY_MIB, rounds=3),
     _file(5, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
     _file(100, DEFAULT_MEMORY_MIB, goal=0.75),
     _file(100, FULL_CORE_MIB, goal=0.85),
@@ -124,7 +116,7 @@ CASES: Final = (
 
 @dataclass(frozen=True, slots=True)
 class _Object:
-    """What S3 serves to one side: a file, or a number of zero bytes. ``sha256`` is the uncompressed file's."""
+    """What S3 serves: a file, or a number of zero bytes. ``sha256`` is the uncompressed file's."""
 
     content: Path | int
     sha256: str | None = None
@@ -139,44 +131,29 @@ def measure(stand: Stand) -> Iterator[Figure]:
     how = "A value well below 1 means that the machine is too busy for this group."
     yield Figure.at_most(name, round(share / _DEFAULT_SHARE, 2), 1.15, unit="x", how=how)
 
-    for case, row in _rows(stand, environment):
-        topic = _ONE_MESSAGE if case.one_message else _THREADS
-        name = f"time of {case.messages} at {case.memory_mib:,} MiB : Powertools"
-        if case.goal is None:
-            figure = Figure.noted(name, round(row.ratio, 2), unit="x", how=_HOW[topic])
-        else:
-            figure = Figure.at_most(name, round(row.ratio, 2), case.goal, unit="x", how=_HOW[topic])
-        yield figure.on_page(topic, row)
-
-
-def _rows(stand: Stand, environment: dict[str, str]) -> Iterator[tuple[Case, Row]]:
-    tls = (stand.folder / "sizes-certificate.pem", stand.folder / "sizes-key.pem")
-    make_certificate(*tls)
-
-    @contextmanager
-    def side(case: Case, stored: _Object, *, is_ours: bool) -> Iterator[Side]:
-        with far_services(stored.content, metadata=stored.metadata, sqs_seconds=SQS_SECONDS, tls=tls) as endpoint:
-            variables = environment | case.variables() | {"AWS_ENDPOINT_URL": endpoint, "AWS_CA_BUNDLE": str(tls[0])}
-            yield Side(f"{__name__}:consumer", variables, asdict(case) | {"is_ours": is_ours, "sha256": stored.sha256})
-
     for case in CASES:
         label = f"{case.messages[0].upper()}{case.messages[1:]}, {case.memory_mib:,} MiB"
         stand.say(label)
-        our_object, their_object = _objects(stand.folder, case)
-        with side(case, our_object, is_ours=True) as our_side, side(case, their_object, is_ours=False) as their_side:
-            ours, theirs = median_seconds([our_side, their_side], case.rounds)
-        yield case, Row(label, Unit.MILLISECONDS, ours * 1000, theirs * 1000)
+        topic = _ONE_MESSAGE if case.one_message else _THREADS
+        row = Row(label, Unit.MILLISECONDS, *(seconds * 1000 for seconds in _seconds(stand, case)))
+        yield Figure.comparing(row, topic, how=_HOW[topic], goal=case.goal)
 
 
-def _objects(folder: Path, case: Case) -> tuple[_Object, _Object]:
-    """Return the object that this library reads, and the one that Powertools reads."""
+def _seconds(stand: Stand, case: Case) -> list[float]:
+    """Return the time of an invocation, for this library and for Powertools."""
+    stored = _object(stand.folder, case)
+    with stand.stand_ins(stored.content, metadata=stored.metadata, sqs_seconds=SQS_SECONDS, has_tls=True) as variables:
+        environment = peers.lambda_environment(stand) | variables | case.variables()
+        arguments = asdict(case) | {"sha256": stored.sha256}
+        sides = [Side(f"{__name__}:consumer", environment, arguments | {"is_ours": it}) for it in (True, False)]
+        return median_seconds(sides, case.rounds)
+
+
+def _object(folder: Path, case: Case) -> _Object:
     size = case.megabytes * _MB
     if case.is_gzip:
-        path = sales_file(folder, size)
-        stored = _compressed(path)
-        return stored, _Object(path, stored.sha256)
-    stored = _order(folder, size) if size and not case.has_files else _Object(size)
-    return stored, stored
+        return _compressed(sales_file(folder, size))
+    return _order(folder, size) if size and not case.has_files else _Object(size)
 
 
 @cache
@@ -231,9 +208,6 @@ def _record(case: Case, number: int, sha256: str | None) -> dict[str, Any]:
         record = claim_record("bench", str(number), case.megabytes * _MB, sha256, is_gzip=case.is_gzip)
     else:
         record = json_record(str(number), order_json(KIB, number))
-    if case.fifo:
-        record["eventSourceARN"] += ".fifo"
-        record["attributes"]["MessageGroupId"] = "group"
     if not case.one_message:  # a quick batch of new messages would skip the visibility call in some rounds
         record["attributes"]["ApproximateReceiveCount"] = "2"
     return record

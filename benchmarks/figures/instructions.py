@@ -1,6 +1,9 @@
 """Counts the CPU instructions that the library executes per claim. Callgrind's counts don't depend on machine load.
 
 They do depend on how Python was built, so each is divided by the count for a fixed task in the same process.
+
+A typed handler and a middleware are compared with a plain handler that calls ``message.parse`` itself. Each count is
+for a whole message with an inline payload, on made-up clients, so boto3's instructions don't dilute the difference.
 """
 
 from __future__ import annotations
@@ -15,14 +18,18 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
 from benchmarks import child
-from benchmarks.figure import BenchmarkError, Figure
-from benchmarks.pipeline import Pipeline, claim_record, event, handle
+from benchmarks.figure import BenchmarkError, Figure, Tally
+from benchmarks.pipeline import Pipeline, claim_record, event, handle, json_record
+from claim_check import Message, Router
 
 EXPECTED: Final = (
     {"publish": 1.41, "consume": 5.2} if sys.version_info >= (3, 14) else {"publish": 1.2, "consume": 4.55}
@@ -34,7 +41,20 @@ Update them if a change saves instructions, or is worth the extra ones.
 
 TOLERANCE: Final = 1.15
 ROUNDS: Final = 10
+HANDLER_LIMIT: Final = 1.03
+ORDER_LINES: Final = (10, 500)
 _BYTES: Final = 1024
+
+
+@dataclass
+class _Line:
+    sku: str
+    quantity: int
+
+
+@dataclass
+class _Order:
+    lines: list[_Line]
 
 
 def measure(_: object = None) -> Iterator[Figure]:
@@ -42,46 +62,94 @@ def measure(_: object = None) -> Iterator[Figure]:
 
     Each count is divided by the count of a fixed reference task. That ratio is then checked against `EXPECTED`.
     """
+    task, *steps = _counts("claims")
+    for (step, expected), count in zip(EXPECTED.items(), steps, strict=True):
+        how = f"callgrind; the real adapters, logs and metrics on made-up clients: {count // ROUNDS:,} instructions"
+        name = f"instructions to {step} a claim : a fixed task"
+        limit = round(expected * TOLERANCE, 2)
+        yield Figure.at_most(name, round(count / task, 2), limit, unit=Tally.TIMES_THE_INSTRUCTIONS, how=how)
+
+
+def measure_handlers(_: object = None) -> Iterator[Figure]:
+    """Count the instructions that a typed handler and a middleware add to a small message and to a large one."""
+    counts = iter(_counts("handlers"))
+    for lines in ORDER_LINES:
+        plain = next(counts)
+        how = (
+            f"callgrind; an order of {lines} lines, for which the plain handler takes {plain // ROUNDS:,} instructions"
+        )
+        for kind in ("a typed handler", "a typed handler in a middleware"):
+            name = f"{kind}, {lines} lines : a handler that calls parse"
+            ratio = round(next(counts) / plain, 3)
+            yield Figure.at_most(name, ratio, HANDLER_LIMIT, unit=Tally.TIMES_THE_INSTRUCTIONS, how=how)
+
+
+def _counts(steps: str) -> list[int]:
+    """Run `main` under Callgrind, and return the instructions of each step."""
     if shutil.which("valgrind") is None:
         raise BenchmarkError("valgrind is not installed.")
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         command = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--dump-before=getppid"]
-        command += [f"--callgrind-out-file={folder}/counts", sys.executable, "-m", __name__]
+        command += [f"--callgrind-out-file={folder}/counts", sys.executable, "-m", __name__, steps]
         environment = {"PATH": os.environ["PATH"], "PYTHONHASHSEED": "0", "TMPDIR": name}
-        child.execute(command, environment=environment, timeout=300, what="callgrind", given="", log=folder)
+        child.execute(command, environment=environment, timeout=600, what="callgrind", given="", log=folder)
         dumps = "".join(path.read_text(encoding="utf-8") for path in sorted(folder.glob("counts.*")))
-    _, task, *steps = map(int, re.findall(r"^totals: (\d+)", dumps, re.MULTILINE))
-    for (step, expected), count in zip(EXPECTED.items(), steps, strict=True):
-        how = f"callgrind; the real adapters, logs and metrics on made-up clients: {count // ROUNDS:,} instructions"
-        name = f"instructions to {step} a claim : a fixed task"
-        limit = round(expected * TOLERANCE, 2)
-        yield Figure.at_most(name, round(count / task, 2), limit, unit="x", how=how)
+    return [int(total) for total in re.findall(r"^totals: (\d+)", dumps, re.MULTILINE)][1:]
 
 
-def main() -> None:
-    """Run the code that Callgrind measures: a reference task (copying JSON), publishing a claim, and consuming a claim.
-
-    Callgrind writes its instruction counts at each call of ``getppid``.
-    """
-    gc.disable()
+def _pipeline() -> Pipeline:
     client = SimpleNamespace(
         put_object=lambda **_: {},
         get_object=lambda **_: {"Body": io.BytesIO(bytes(_BYTES)), "ContentLength": _BYTES},
         send_message_batch=lambda **_: {"Successful": [{"Id": "0", "MessageId": "0"}]},
+        put_item=lambda **_: {},
         update_item=lambda **_: {},
         transact_write_items=lambda **_: {},
     )
     clients: Any = SimpleNamespace(s3=client, sqs=client, dynamodb=client, client=lambda _: client)
-    pipeline = Pipeline(clients, "counted", "queue", "dlq")
+    return Pipeline(clients, "counted", "queue", "dlq")
+
+
+def _claim_steps() -> list[Callable[[], object]]:
+    """Return the fixed task, which copies JSON, and the steps that publish and consume a claim."""
+    pipeline = _pipeline()
     producer = pipeline.producer()
     consumer = pipeline.consumer()
     record = claim_record(pipeline.bucket, "id", _BYTES)
-    steps = (
+    return [
         lambda: [json.loads(json.dumps(copy.deepcopy(record))) for _ in range(4)],
         lambda: producer.publish(event(bytes(_BYTES), "id")),
         lambda: handle(consumer, [record]),
-    )
+    ]
+
+
+def _handler_steps() -> list[Callable[[], object]]:
+    """For each size of order, return a step with the plain handler, the typed one, and that one in a middleware."""
+
+    def plain(message: Message) -> None:
+        message.parse(_Order)
+
+    def typed(order: _Order) -> None:
+        """Do nothing with the parsed order."""
+
+    @contextmanager
+    def middleware(_: Message) -> Iterator[None]:
+        yield
+
+    router = Router(middleware=[middleware])
+    router.on("Measured")(typed)
+    handlers: list[Any] = [plain, typed, router]
+    consumers = [_pipeline().consumer(handler=handler) for handler in handlers]
+    orders = ({"lines": [{"sku": f"SKU-{number}", "quantity": 1} for number in range(size)]} for size in ORDER_LINES)
+    records = [json_record("id", json.dumps(order).encode()) for order in orders]
+    return [partial(handle, consumer, [record]) for record in records for consumer in consumers]
+
+
+def main(kind: str) -> None:
+    """Run the steps for ``claims`` or for ``handlers``. Callgrind writes its counts at each call of ``getppid``."""
+    gc.disable()
+    steps = _claim_steps() if kind == "claims" else _handler_steps()
     for step in steps * 2 * ROUNDS:  # Python specializes the code that runs often
         step()
     command = ["vgdb", f"--pid={os.getpid()}", "--max-invoke-ms=0", "instrumentation", "on"]
@@ -97,4 +165,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    main(sys.argv[1])

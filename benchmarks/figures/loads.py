@@ -1,9 +1,9 @@
 """Measures the memory use and speed of `tx.load` on a CSV file, and the guide's two ways to skip bad rows.
 
-This library runs the handlers from the guide to large loads. The plain loops read the file from S3 with
-`csv.DictReader` and convert the cells by hand. For DynamoDB, the loop sends 99 rows and their total in each
-transaction. For PostgreSQL, both sides ``COPY`` into a table with a primary key, on a real server 0.5 ms away, and the
-loop commits 5,000 rows at a time. Each result is the best of alternating rounds.
+This library runs the handlers from the guide to large loads. The plain loops download the file, check its SHA-256, read
+it with `csv.DictReader`, and commit their position with each batch. For DynamoDB, a batch is 98 rows and their total.
+For PostgreSQL, both sides ``COPY`` into a table with a primary key, on a real server 0.5 ms away, and the loop commits
+5,000 rows at a time. Each result is the best of alternating rounds.
 
 Both handlers that skip bad rows must store the same rows. One halves a failed ``COPY`` and records its rejects, and the
 other takes a savepoint for each row. The bad rows are evenly spaced and repeat a key, so only the server can find them.
@@ -16,6 +16,7 @@ import gc
 import hashlib
 import io
 import os
+import tempfile
 import time
 import uuid
 from collections.abc import Callable, Iterator
@@ -31,12 +32,11 @@ import boto3
 import psycopg
 
 from benchmarks import child, large_tables, sales
-from benchmarks.far_database import FarDatabase
-from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS, far_services
-from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.far_database import DATABASE_SECONDS, FarDatabase
+from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS
+from benchmarks.figure import BenchmarkError, Figure, Tally
 from benchmarks.figures.peak_memory import peak_bytes
 from benchmarks.figures.peers import SETTINGS
-from benchmarks.figures.postgres import DATABASE_SECONDS
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import VISIBILITY_SECONDS, claim_record, handle
 from claim_check.aws import wiring
@@ -44,7 +44,6 @@ from claim_check.dynamodb.writes import Table
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import MIB
 from claim_check.sql.connecting import database
-from claim_check.sql.migrations import migrate
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
@@ -60,7 +59,7 @@ MEMORY_ROWS: Final = (50_000, 500_000)
 ROWS_PER_WRITE: Final = 10
 """The memory check writes only one row in this many, because writing them all would take a minute."""
 
-PUTS_PER_TRANSACTION: Final = 99
+PUTS_PER_TRANSACTION: Final = 98
 
 PAYMENT_ROWS: Final = 10_000
 PAYMENT_ROUNDS: Final = 2
@@ -69,7 +68,9 @@ _BUCKET: Final = SETTINGS["CLAIM_CHECK_BUCKET"]
 _ORDERS: Final = Table("orders", "id")
 _COPY: Final = "COPY sale (tenant, id, sold_on, price, quantity, note) FROM STDIN"
 _TOPIC: Final = Topic(Section.LARGE_PAYLOADS, "`tx.load` vs. a plain loop", "Plain loop")
-_METHOD: Final = "Rows per second. Only `tx.load` verifies and validates the file, and can resume."
+_METHOD: Final = (
+    "Rows per second. Both sides verify the file, convert its cells, and commit their position with each batch."
+)
 _SKIPPING_TOPIC: Final = Topic(Section.LARGE_PAYLOADS, "Skipping bad rows in a load", "Savepoints", ours="`COPY`")
 _SKIPPING_METHOD: Final = "Rows per second for the two handlers in the [guide](guides/large-loads.md)."
 
@@ -84,12 +85,11 @@ def measure(stand: Stand) -> Iterator[Figure]:
     yield _rate("DynamoDB", DYNAMODB_ROWS, seconds, goal=0.85)
 
     stand.say("loading into PostgreSQL")
-    large_tables.new_database(stand.postgres.url, "loads").close()
     path = stand.folder / "sales.csv"
     sales.write_sales(path, POSTGRES_ROWS)
-    with FarDatabase(large_tables.url_of(stand.postgres.url, "loads"), seconds=DATABASE_SECONDS) as far:
+    with FarDatabase(large_tables.new_url(stand.postgres.url), seconds=DATABASE_SECONDS) as far:
         seconds = _run(stand, "postgres_seconds", path, url=far.url)
-    yield _rate("PostgreSQL", POSTGRES_ROWS, seconds, goal=0.65).failing_beyond(0.5)
+    yield _rate("PostgreSQL", POSTGRES_ROWS, seconds, goal=0.65)
 
     yield from _skipping(stand)
 
@@ -100,7 +100,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
         f"{many / MIB:.0f} MiB : {few / MIB:.0f} MiB."
     )
     name = f"memory of `tx.load`, {MEMORY_ROWS[1]:,} : {MEMORY_ROWS[0]:,} rows"
-    yield Figure.at_most(name, round(many / few, 2), 1.1, unit="x", how=how)
+    yield Figure.at_most(name, round(many / few, 2), 1.1, unit=Tally.TIMES_THE_BYTES, how=how)
 
 
 def _skipping(stand: Stand) -> Iterator[Figure]:
@@ -115,9 +115,7 @@ def _skipping(stand: Stand) -> Iterator[Figure]:
         path.write_text("id,cents\n" + "".join(lines), encoding="utf-8")
         bulk, savepoints = _run(stand, "skipping_seconds", path, url=url)
         row = Row(f"With {label}", Unit.RATE, PAYMENT_ROWS / bulk, PAYMENT_ROWS / savepoints)
-        name = f"rows/s of `COPY` : savepoints, {label}"
-        figure = Figure.at_least(name, round(row.ratio, 2), goal, unit="x", how=_SKIPPING_METHOD)
-        yield figure.on_page(_SKIPPING_TOPIC, row)
+        yield Figure.comparing(row, _SKIPPING_TOPIC, how=_SKIPPING_METHOD, goal=goal)
 
 
 def _orders(stand: Stand, rows: int) -> Path:
@@ -129,26 +127,24 @@ def _orders(stand: Stand, rows: int) -> Path:
 
 def _run(stand: Stand, function: str, path: Path, *, delay: float = DYNAMODB_SECONDS, **arguments: Any) -> Any:
     """Call one of this module's functions in a child process, with the S3 stand-in serving ``path``."""
-    with far_services(path, other_seconds=delay, sqs_seconds=SQS_SECONDS) as endpoint:
-        environment = stand.bare_environment() | SETTINGS | {"AWS_ENDPOINT_URL": endpoint}
-        environment["CLAIM_CHECK_VISIBILITY_SECONDS"] = str(VISIBILITY_SECONDS)
+    with stand.stand_ins(path, other_seconds=delay, sqs_seconds=SQS_SECONDS) as variables:
+        environment = variables | SETTINGS | {"CLAIM_CHECK_VISIBILITY_SECONDS": str(VISIBILITY_SECONDS)}
         return child.run(f"{__name__}:{function}", environment=environment, path=str(path), **arguments)
 
 
 def _rate(store: str, rows: int, seconds: list[float], *, goal: float) -> Figure:
     row = Row(f"Into {store}", Unit.RATE, rows / seconds[0], rows / seconds[1])
-    name = f"rows/s of `tx.load` into {store} : a plain loop"
-    return Figure.at_least(name, round(row.ratio, 2), goal, unit="x", how=_METHOD).on_page(_TOPIC, row)
+    return Figure.comparing(row, _TOPIC, how=_METHOD, goal=goal)
 
 
 def dynamodb_seconds(path: str) -> list[float]:
     """Return the best time to load the file into DynamoDB with `tx.load`, and with plain boto3."""
     s3 = boto3.client("s3")
+    sha256 = _sha256(path)
     dynamodb = boto3.client("dynamodb")
 
     def plain() -> None:
-        rows = _rows(s3)
-        while batch := list(islice(rows, PUTS_PER_TRANSACTION)):
+        for position, batch in _batches(s3, sha256, PUTS_PER_TRANSACTION):
             items = [{"id": {"S": f"acme#{row['id']}"}, "cents": {"N": row["cents"]}} for row in batch]
             total = {
                 "TableName": "files",
@@ -157,30 +153,33 @@ def dynamodb_seconds(path: str) -> list[float]:
                 "ExpressionAttributeValues": {":cents": {"N": str(sum(int(row["cents"]) for row in batch))}},
             }
             writes: list[Any] = [{"Put": {"TableName": _ORDERS.name, "Item": item}} for item in items]
-            dynamodb.transact_write_items(TransactItems=[*writes, {"Update": total}])
+            progress = {"TableName": "inbox", "Item": {"pk": {"S": "file"}, "position": {"N": str(position)}}}
+            writes += [{"Update": total}, {"Put": progress}]
+            dynamodb.transact_write_items(TransactItems=writes)
 
     consumer = _consumer(sales.example("test_load_orders.py")["handle"])
-    return _best_in_turn(partial(_deliver, consumer, path), plain)
+    return _best_in_turn(partial(_deliver, consumer, path, sha256), plain)
 
 
 def postgres_seconds(path: str, url: str) -> list[float]:
     """Return the best time to load the file into PostgreSQL with `tx.load`, and with plain psycopg."""
-    migrate(database(url))
     database(url).execute(
         b"CREATE TABLE sale (tenant text, id text PRIMARY KEY, sold_on date, price numeric, quantity int, note text)"
     )
     database(url).execute(b"CREATE TABLE loaded_file (tenant text, id text, rows int)")
     s3 = boto3.client("s3")
+    sha256 = _sha256(path)
     connection = psycopg.connect(url)
 
     def plain() -> None:
-        rows = _rows(s3)
-        while batch := list(islice(rows, COPY_ROWS)):
-            with connection.transaction(), connection.cursor().copy(_COPY) as copy:
+        for position, batch in _batches(s3, sha256, COPY_ROWS):
+            with connection.cursor().copy(_COPY) as copy:
                 for row in batch:
                     sold_on = date.fromisoformat(row["sold_on"])
                     price = Decimal(row["price"])
                     copy.write_row(("acme", row["id"], sold_on, price, int(row["quantity"]), row["note"]))
+            connection.execute("INSERT INTO loaded_file VALUES ('acme', 'plain', %s)", [position])
+            connection.commit()
 
     def check_and_empty() -> None:
         inserted = database(url).execute(b"SELECT count(*) FROM sale")
@@ -189,13 +188,14 @@ def postgres_seconds(path: str, url: str) -> list[float]:
         database(url).execute(b"TRUNCATE sale")
 
     consumer = _consumer(sales.example("load_sql.py")["handle"], CLAIM_CHECK_INBOX_TABLE=url)
-    return _best_in_turn(partial(_deliver, consumer, path), plain, after_each=check_and_empty)
+    return _best_in_turn(partial(_deliver, consumer, path, sha256), plain, after_each=check_and_empty)
 
 
 def skipping_seconds(path: str, url: str) -> list[float]:
     """Return the best time to load the file's good rows with `COPY`, and with a savepoint for each row."""
     expected: dict[str, int] = {}
-    for row in _rows(boto3.client("s3")):
+    sha256 = _sha256(path)
+    for row in csv.DictReader(Path(path).read_text(encoding="utf-8").splitlines()):
         expected.setdefault(row["id"], int(row["cents"]))
 
     def check_and_empty() -> None:
@@ -204,7 +204,7 @@ def skipping_seconds(path: str, url: str) -> list[float]:
         database(url).execute(b"TRUNCATE payment, reject")
 
     handlers = (sales.example(name)["handle"] for name in ("copy_good_rows.py", "skip_bad_rows.py"))
-    loads = (partial(_deliver, _consumer(handler, CLAIM_CHECK_INBOX_TABLE=url), path) for handler in handlers)
+    loads = (partial(_deliver, _consumer(handler, CLAIM_CHECK_INBOX_TABLE=url), path, sha256) for handler in handlers)
     return _best_in_turn(*loads, after_each=check_and_empty, rounds=PAYMENT_ROUNDS)
 
 
@@ -216,7 +216,7 @@ def peak_of_a_load(path: str) -> int:
             tx.put(_ORDERS, order)
 
     model = sales.example("test_load_orders.py")["Order"]
-    _deliver(_consumer(lambda message, tx: tx.load(message.rows(model), put_some)), path)
+    _deliver(_consumer(lambda message, tx: tx.load(message.rows(model), put_some)), path, _sha256(path))
     return peak_bytes()
 
 
@@ -224,16 +224,29 @@ def _consumer(handler: Handler, **variables: str) -> Consumer:
     return wiring.consumer(ConsumerSettings.from_environment(os.environ | variables), handler=handler)
 
 
-def _deliver(consumer: Consumer, path: str) -> None:
-    """Pass the consumer a new message whose payload is the file."""
+def _sha256(path: str) -> str:
     with Path(path).open("rb") as file:
-        sha256 = hashlib.file_digest(file, "sha256").hexdigest()
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def _deliver(consumer: Consumer, path: str, sha256: str) -> None:
+    """Pass the consumer a new message whose payload is the file."""
     handle(consumer, [claim_record(_BUCKET, str(uuid.uuid4()), Path(path).stat().st_size, sha256)])
 
 
-def _rows(s3: Any) -> Iterator[dict[str, str]]:
-    body = s3.get_object(Bucket=_BUCKET, Key="file.csv")["Body"]
-    return csv.DictReader(io.TextIOWrapper(body, encoding="utf-8", newline=""))
+def _batches(s3: Any, sha256: str, size: int) -> Iterator[tuple[int, list[dict[str, str]]]]:
+    """Download and verify the file. Yield each batch of its rows, with the number of rows up to the batch's end."""
+    with tempfile.TemporaryFile() as file:
+        file.writelines(s3.get_object(Bucket=_BUCKET, Key="file.csv")["Body"].iter_chunks(MIB))
+        file.seek(0)
+        if hashlib.file_digest(file, "sha256").hexdigest() != sha256:
+            raise BenchmarkError("the file is damaged")
+        file.seek(0)
+        rows = csv.DictReader(io.TextIOWrapper(file, encoding="utf-8", newline=""))
+        position = 0
+        while batch := list(islice(rows, size)):
+            position += len(batch)
+            yield position, batch
 
 
 def _best_in_turn(

@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import boto3
 
-from benchmarks import child, pairs
-from benchmarks.figure import BenchmarkError, Figure
-from benchmarks.page_rows import Section, Topic
+from benchmarks import child
+from benchmarks.figure import BenchmarkError, Figure, Tally
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, event, handle
 from claim_check.aws.session import shared
 from claim_check.spec.limits import DEFAULT_MAX_PAYLOAD_BYTES, MIB
@@ -62,9 +62,14 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
     how = "peak resident memory of a new process, less its peak after 1 MiB; default settings, a real S3 server, TLS"
     for verb, step, limit in (("publishing", "publish", PUBLISH_LIMIT_MIB), ("streaming", "consume", READ_LIMIT_MIB)):
-        yield Figure.at_most(f"memory added by {verb} {_SIZE}", round(added[step], 1), limit, unit="MiB", how=how)
-    seconds = [cpu["publish"] + cpu["consume"], cpu["upload"] + cpu["download"]]
-    yield pairs.figure(f"Publishing and reading {_SIZE}", seconds, FILES, how=FILES_HOW)
+        yield Figure.at_most(f"memory added by {verb} {_SIZE}", round(added[step], 1), limit, unit=Tally.MIB, how=how)
+    row = Row(
+        f"Publishing and reading {_SIZE}",
+        Unit.SECONDS,
+        cpu["publish"] + cpu["consume"],
+        cpu["upload"] + cpu["download"],
+    )
+    yield Figure.comparing(row, FILES, how=FILES_HOW)
 
 
 def publish(files: list[str]) -> list[float]:

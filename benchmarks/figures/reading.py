@@ -1,34 +1,27 @@
-"""Checks that iterating over a payload's lines is fast, and that ten large payloads on threads fit in 512 MiB."""
+"""Checks that ten large payloads on threads fit in 512 MiB."""
 
 from __future__ import annotations
 
 import hashlib
-import io
 import json
 import resource
 import threading
-import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
-from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.figure import Figure, Tally
 from benchmarks.figures.peak_memory import peak_bytes
 from benchmarks.pipeline import Pipeline, claim_record, handle
-from claim_check import Message, PayloadStore, Table, Transaction
+from claim_check import Message, Table, Transaction
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import DAY_SECONDS, DEFAULT_MEMORY_MIB, MIB, SQS_MAX_BATCH_ENTRIES
-from claim_check.testing import InMemoryObjects
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
-
-ROUNDS: Final = 7
-LINES: Final = 500_000
-LINE: Final = b"x" * 63 + b"\n"
 
 RECORD: Final = json.dumps({"sku": "A-0001234", "name": "green tea", "quantity": 3, "price": 2.5}).encode()
 MEGABYTES: Final = {"json": 20, "read": 100, "text": 25, "parse": 10}
@@ -36,17 +29,7 @@ MEGABYTES: Final = {"json": 20, "read": 100, "text": 25, "parse": 10}
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure the CPU time of iterating over a payload's lines, and the peak memory for a batch of large payloads.
-
-    Memory is measured for ``message.parse()``. tests/integration/test_resource_use.py covers the other ways to read.
-    """
-    stand.say("reading lines")
-    ratio = child.run(f"{__name__}:lines", environment=stand.bare_environment())
-    how = (
-        f"CPU time of {LINES:,} lines of {len(LINE)} bytes from memory; both sides compute SHA-256 and buffer 128 KiB; "
-        f"the best of {ROUNDS} rounds in turn"
-    )
-    yield Figure.at_most("lines of a payload : io.BufferedReader", round(ratio, 2), 1.5, unit="x", how=how).as_goal()
+    """Measure ``message.parse()``. tests/integration/test_resource_use.py covers the other ways to read."""
     yield full_batch(stand, "parse")
 
 
@@ -70,21 +53,7 @@ def full_batch(stand: Stand, method: str, *, also_capped: bool = True) -> Figure
         consume_batch(environment=environment | {"MALLOC_ARENA_MAX": "1"}, capped=True)
         how += f" The same batch also succeeds in a process limited to {DEFAULT_MEMORY_MIB} MiB."
     name = f"memory for a batch of ten payloads of {megabytes} MB, with `{method}()`"
-    return Figure.at_most(name, round(peak / MIB), DEFAULT_MEMORY_MIB, unit="MiB", how=how)
-
-
-def lines() -> float:
-    """Return the CPU time to iterate over a payload's lines, divided by the time for a plain hashing reader."""
-    content = LINE * LINES
-    store = PayloadStore("bench", objects=InMemoryObjects())
-    claim = store.put(content)
-    ours = []
-    plain = []
-    for _ in range(ROUNDS):
-        with store.open(claim) as stream:
-            ours.append(_seconds_of_lines(stream))
-        plain.append(_seconds_of_lines(io.BufferedReader(_Hashing(content), 128 * 1024)))
-    return min(ours) / min(plain)
+    return Figure.at_most(name, round(peak / MIB), DEFAULT_MEMORY_MIB, unit=Tally.MIB, how=how)
 
 
 def _store_batch(clients: Clients, method: str) -> list[dict[str, Any]]:
@@ -135,26 +104,3 @@ def _list_of_models() -> object:
         price: float
 
     return list[Line]
-
-
-def _seconds_of_lines(stream: Iterable[bytes]) -> float:
-    began = time.process_time()
-    count = sum(1 for _ in stream)
-    seconds = time.process_time() - began
-    if count != LINES:
-        raise BenchmarkError(f"{count} lines were read, not {LINES}")
-    return seconds
-
-
-class _Hashing(io.RawIOBase):
-    def __init__(self, content: bytes) -> None:
-        self._content = io.BytesIO(content)
-        self._hash = hashlib.sha256()
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        count = self._content.readinto(buffer)
-        self._hash.update(buffer[:count])
-        return count

@@ -1,17 +1,22 @@
-"""Checks the exact number of AWS requests that each publishing and consuming step makes."""
+"""Checks the exact number of AWS requests for each step, and of round trips to a PostgreSQL inbox."""
 
 from __future__ import annotations
 
+import os
 import threading
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from benchmarks import child
-from benchmarks.figure import Figure
-from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, event, handle, small_event
+from benchmarks import child, large_tables
+from benchmarks.far_database import FarDatabase
+from benchmarks.figure import Figure, Tally
+from benchmarks.figures.peers import lambda_environment
+from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, event, handle, inline_record, small_event
+from claim_check.aws import wiring
 from claim_check.aws.session import Clients
+from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import KIB, SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
@@ -63,7 +68,12 @@ def measure(stand: Stand) -> Iterator[Figure]:
     """
     requests: dict[str, dict[str, int]] = child.run(f"{__name__}:count", environment=stand.environment())
     for step, expected in EXPECTED.items():
-        yield Figure.exactly(step, as_text(requests[step]), as_text(expected), unit="requests", how=HOW)
+        yield Figure.exactly(step, as_text(requests[step]), as_text(expected), unit=Tally.REQUESTS, how=HOW)
+    with stand.stand_ins() as variables:
+        url = large_tables.new_url(stand.postgres.url)
+        trips = child.run(f"{__name__}:round_trips", environment=lambda_environment(stand) | variables, url=url)
+    how = "The lease, BEGIN, the handler's one statement, and the commit, counted between client and server"
+    yield Figure.exactly("consume inline, with PostgreSQL", trips, 4, unit=Tally.ROUND_TRIPS, how=how)
 
 
 def as_text(counts: Mapping[str, int]) -> str:
@@ -103,6 +113,17 @@ def count() -> dict[str, dict[str, int]]:
     handle(consumer(payload_role=role), received(pipeline, counter, 1))
     requests["consume a claim of a new tenant, isolated"] = counter.take()
     return requests
+
+
+def round_trips(url: str) -> int:
+    """Count the round trips to PostgreSQL for one message, after another has opened the connection."""
+    with FarDatabase(url) as far:
+        settings = ConsumerSettings.from_environment(os.environ | {"CLAIM_CHECK_INBOX_TABLE": far.url})
+        consumer = wiring.consumer(settings, handler=lambda _, tx: tx.connection.execute("SELECT 1").close())
+        handle(consumer, [inline_record("first", KIB)])
+        before = far.round_trips
+        handle(consumer, [inline_record("second", KIB)])
+        return far.round_trips - before
 
 
 def received(pipeline: Pipeline, counter: RequestCounter, number: int) -> list[dict[str, Any]]:

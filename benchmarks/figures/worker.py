@@ -1,53 +1,86 @@
-"""Compares the worker with a plain boto3 loop, and its rate with the limits that SQS and DynamoDB impose.
+"""Compares the worker with a plain boto3 loop, and with fanferro, an SQS library whose core is written in Rust.
 
-With default settings, the worker handles one message at a time. The loop in `plain_programs` does the same: it receives
-ten messages, makes two conditional writes for each, and deletes them together.
+Every side drains a backlog of inline messages, parses each, and makes two conditional writes to DynamoDB for it. The
+worker and the loop handle one message at a time. Against fanferro, both sides handle ten at a time with three pollers,
+and SQS responds in 80 ms and DynamoDB in 20 ms. fanferro needs Python 3.12 or newer.
 """
 
 from __future__ import annotations
 
+import os
+import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from benchmarks import pairs, plain_programs
-from benchmarks.backlog import QUEUE_URL, WORKER, latencies, work_off
-from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS
+from benchmarks import child, cpu_log
+from benchmarks.backlog import Run, work_off
 from benchmarks.figure import Figure
-from claim_check.spec.limits import KIB, SQS_MAX_BATCH_ENTRIES
+from benchmarks.page_rows import Row, Section, Topic, Unit
+from claim_check.spec.limits import KIB
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
-SLOWDOWN: Final = 15
-"""The factor by which latencies are increased. At real latencies, one core would limit the rate before polling did."""
+FANFERRO_VERSION: Final = "0.5.0"
+AIOBOTOCORE_VERSION: Final = "3.10.0"
+MESSAGES: Final = 200
+MESSAGES_ON_THREADS: Final = 600
+SLOWDOWN: Final = 4
+"""The factor by which latencies are increased for threads. At real latencies, one core would limit both consumers."""
+
+POLLERS: Final = 3
+"""The number of pollers that the worker uses at a concurrency of 10."""
+
+_WORKER: Final = (sys.executable, "-m", "claim_check_ops", "worker", "--handler", f"{cpu_log.__name__}:handle")
+_LOOP: Final = (sys.executable, "-m", "benchmarks.boto3_consumer")
+_TOPIC: Final = Topic(Section.CONSUMING, "A worker vs. boto3 and fanferro", "Other side")
+_HOW: Final = (
+    "Both sides parse each message between two writes to a DynamoDB inbox. "
+    f"Against fanferro {FANFERRO_VERSION}, whose core is in Rust, both handle ten at a time."
+)
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure a worker's CPU time, and then its rate at concurrency 100 and on a FIFO queue with one group."""
+    """Compare the CPU time per message with both, and the rate with fanferro's."""
     stand.say("the worker and a plain loop")
-    commands = (WORKER, plain_programs.command("work"))
-    yield from pairs.features(
-        {
-            f"The worker, a message of {size} KiB": [
-                work_off(stand, command, 200, slowdown=1, size=size * KIB).cpu_seconds for command in commands
-            ]
-            for size in (1, 200)
-        }
+    for size in (200, 1):
+        runs = (work_off(stand, command, MESSAGES, size=size * KIB) for command in (_WORKER, _LOOP))
+        yield Figure.comparing(_cpu(f"CPU time for {size} KiB, boto3", *runs), _TOPIC, how=_HOW, is_on_page=size > 1)
+
+    commands = (
+        [*_WORKER, "--concurrency", "10"],
+        [_install(stand), "-m", "benchmarks.fanferro_consumer", str(POLLERS)],
     )
+    stand.say("the worker and fanferro")
+    ours, theirs = (work_off(stand, command, MESSAGES_ON_THREADS, slowdown=SLOWDOWN) for command in commands)
+    yield Figure.comparing(_cpu("CPU time for 1 KiB, fanferro", ours, theirs), _TOPIC, how=_HOW, goal=1)
+    rate = Row("Messages per second, fanferro", Unit.RATE, ours.rate, theirs.rate)
+    yield Figure.comparing(rate, _TOPIC, how=_HOW, goal=0.9)
 
-    stand.say("the worker at concurrency 100")
-    run = work_off(stand, [*WORKER, "--concurrency", "100"], 1500, slowdown=SLOWDOWN)
-    one_poller = SQS_MAX_BATCH_ENTRIES / (SQS_SECONDS * SLOWDOWN)
-    how = f"A backlog of 1 KiB messages; {latencies(SLOWDOWN)}. One poller receives ten messages in each round trip."
-    name = "messages/s of a worker at concurrency 100 : limit of one poller"
-    yield Figure.at_least(name, round(run.rate / one_poller, 2), 2, unit="x", how=how).as_goal()
-    name = "SQS requests of a worker : a full receive and a full delete for ten messages"
-    yield Figure.at_most(name, round(run.requests * SQS_MAX_BATCH_ENTRIES / 2, 2), 1.1, unit="x", how=how)
 
-    stand.say("one FIFO group")
-    run = work_off(stand, WORKER, 400, slowdown=1, queue_url=f"{QUEUE_URL}.fifo")
-    batch_seconds = SQS_SECONDS + SQS_MAX_BATCH_ENTRIES * 2 * DYNAMODB_SECONDS
-    how = f"{latencies(1)}. The limit allows for two inbox writes per message, and one call to SQS per ten."
-    name = "messages/s of a worker in one FIFO group : limit of sequential calls"
-    ratio = round(run.rate * batch_seconds / SQS_MAX_BATCH_ENTRIES, 2)
-    yield Figure.at_least(name, ratio, 0.7, unit="x", how=how).as_goal()
+def _cpu(label: str, ours: Run, theirs: Run) -> Row:
+    return Row(label, Unit.MILLISECONDS, ours.cpu_seconds * 1000, theirs.cpu_seconds * 1000)
+
+
+def _install(stand: Stand) -> str:
+    """Install fanferro in a virtual environment, and return the path of its Python."""
+    stand.say("installing fanferro")
+    home = stand.folder / "fanferro"
+    packages = (f"fanferro=={FANFERRO_VERSION}", f"aiobotocore=={AIOBOTOCORE_VERSION}")
+    python = sys.executable if sys.version_info >= (3, 12) else ">=3.12"
+    _uv(stand, "venv", "--no-python-downloads", "--python", python, str(home))
+    _uv(stand, "pip", "install", "--python", str(home), *packages)
+    return str(home / "bin" / "python")
+
+
+def _uv(stand: Stand, *arguments: str) -> None:
+    path = os.pathsep.join([*map(str, Path.home().glob(".pyenv/versions/*/bin")), os.environ["PATH"]])
+    child.execute(
+        [str(Path(sys.executable).with_name("uv")), *arguments],
+        environment=os.environ | {"PATH": path},
+        timeout=child.TIMEOUT_SECONDS,
+        what="Installing fanferro, which needs Python 3.12 or newer,",
+        given="",
+        log=stand.folder,
+    )

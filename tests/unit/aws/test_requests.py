@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 
-from benchmarks.figures.publish_batch import PRODUCER_SETTINGS
+from benchmarks.pipeline import PRODUCER_SETTINGS
 from claim_check import Condition, Event, Table
 from claim_check.aws import wiring
 from claim_check.aws.session import shared

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from benchmarks.large_archive import LargeArchive
 from claim_check.errors import AccessDenied, ErrorCode, Unavailable
 from claim_check.handler.message import Message
 from claim_check.messages.delivery import Delivery, queue_name
@@ -31,6 +30,7 @@ from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.text import iso
 from tests.support.dlq_world import DlqWorld
 from tests.support.harness import TTL_SECONDS
+from tests.support.large_archive import LargeArchive
 
 
 @pytest.fixture

@@ -8,7 +8,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from benchmarks.large_archive import LargeArchive
 from claim_check.errors import Unavailable
 from claim_check.settings import DeadLetterSettings, WebhookSettings
 from claim_check.testing.clock import START
@@ -16,6 +15,7 @@ from claim_check_ops.discovery.inventory import Inventory
 from claim_check_ops.operations.status import collect
 from claim_check_ops.operations.status.facts import Alarm
 from claim_check_ops.shell import aws
+from tests.support.large_archive import LargeArchive
 from tests.support.status_world import (
     DLQ,
     IN_FLIGHT,
