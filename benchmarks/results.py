@@ -8,7 +8,7 @@ import platform
 import re
 import tomllib
 from collections.abc import Iterable, Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, fields, replace
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
@@ -55,7 +55,8 @@ def update(new: Mapping[str, Result], groups: Iterable[str]) -> dict[str, Result
 def _figure(saved: dict[str, Any]) -> Figure:
     topic = saved["topic"] and Topic(**saved["topic"] | {"section": Section(saved["topic"]["section"])})
     rows = tuple(Row(**row | {"unit": Unit(row["unit"])}) for row in saved["rows"])
-    return Figure(**{field.name: saved[field.name] for field in fields(Figure)} | {"topic": topic, "rows": rows})
+    figure = Figure(**{field.name: saved[field.name] for field in fields(Figure)})
+    return replace(figure, topic=topic, rows=rows)
 
 
 def conditions() -> str:

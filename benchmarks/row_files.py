@@ -42,7 +42,7 @@ def amounts(path: Path, rows: int) -> tuple[Reader, Reader]:
         readme["handle"](SimpleNamespace(rows=stream.rows, tenant_id="acme"), tx)
         return [written[":n"]]
 
-    def by_hand(stream: VerifiedStream) -> list[Decimal]:
+    def by_hand(stream: VerifiedStream) -> list[object]:
         return [sum(create(amount=Decimal(row["amount"])).amount for row in csv.DictReader(stream.open_text()))]
 
     return with_handler, by_hand

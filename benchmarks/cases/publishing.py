@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import boto3
 import urllib3
-from isal import igzip
+from isal import isal_zlib
 from pydantic import BaseModel
 
 from benchmarks.figure import BenchmarkError
@@ -32,6 +32,7 @@ from benchmarks.sales import sales_file
 from claim_check import Claim, Event, Producer
 from claim_check.aws import wiring
 from claim_check.aws.session import shared
+from claim_check.payloads.decompression import GZIP_WINDOW_BITS
 from claim_check.settings import UploadSettings
 from claim_check.spec.limits import DAY_SECONDS, KIB, MIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.uploads.api import CONFIRM_ROUTE, GRANT_ROUTE
@@ -159,11 +160,13 @@ def file_with_gzip(size: int) -> list[Round]:
 
     def plain() -> None:
         digest = hashlib.sha256()
+        compressor = isal_zlib.compressobj(2, wbits=GZIP_WINDOW_BITS)
         with path.open("rb") as file, tempfile.NamedTemporaryFile() as target:
-            with igzip.GzipFile(target.name, "wb", compresslevel=2) as compressed:
-                while piece := file.read(MIB):
-                    digest.update(piece)
-                    compressed.write(piece)
+            while piece := file.read(MIB):
+                digest.update(piece)
+                target.write(compressor.compress(piece))
+            target.write(compressor.flush())
+            target.flush()
             s3.upload_file(target.name, BUCKET, "sales")
         sqs.send_message(QueueUrl=QUEUE_URL, **_claim("sales", size, digest.hexdigest()))
 

@@ -41,7 +41,7 @@ MESSAGES: Final = 30
 _WORKLOAD: Final = f"{MESSAGES} JSON orders with random values, and a handler that writes nothing"
 _TOPIC: Final = Topic(Section.COST, "The DynamoDB inbox vs. Powertools", "Powertools")
 _PRICE_METHOD: Final = (
-    "DynamoDB's writes and storage for a million messages of 1 kB. Both sides skip duplicates. By default, only this "
+    "DynamoDB's writes and storage for a million messages of 1 kB. By default, only this "
     "library keeps messages for reruns."
 )
 _GZIP: Final = Topic(Section.COST, "Compressed vs. uncompressed JSON", "Uncompressed", ours="With gzip")

@@ -43,7 +43,7 @@ GROUPS: Final = 1000
 DYNAMODB_EVENTS: Final = 5000
 
 _TOPIC: Final = Topic(Section.FEATURES, "Delayed vs. ordinary events", "Ordinary", ours="Delayed")
-_HOW: Final = f"The time for a PostgreSQL outbox to send {EVENTS:,} events that are all due at once, on a whole core."
+_HOW: Final = f"The time for a PostgreSQL outbox to send {EVENTS:,} events that are due at once."
 _POSTGRES_SWEEP_MIB: Final = 256
 _RUN_SECONDS: Final = 60
 _ORDINARY_SECONDS: Final = 0.5
@@ -61,7 +61,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
     with stand.stand_ins(sqs_seconds=SQS_SECONDS) as environment:
         for kind, groups in {"A standard queue": 0, f"{GROUPS:,} FIFO groups": GROUPS}.items():
             stand.say(kind)
-            run = partial(child.run, environment=environment, url=url, events=EVENTS, groups=groups)
+            run = partial(child.run, environment=environment, timeout=900, url=url, events=EVENTS, groups=groups)
             found = run(f"{__name__}:in_postgres")
             row = Row(kind, Unit.SECONDS, found["late"], run(f"{__name__}:ordinary_seconds"))
             yield Figure.comparing(row, _TOPIC, how=_HOW)

@@ -116,7 +116,7 @@ class Case:
 
 _PSYCOPG: Final = Topic(Section.CONSUMING, "PostgreSQL vs. plain psycopg", "psycopg")
 _EVENTS: Final = Topic(Section.PUBLISHING, "Events vs. plain boto3", "boto3")
-_FILES: Final = Topic(Section.PUBLISHING, "Files vs. boto3 and the Extended Client", "Other side")
+_FILES: Final = Topic(Section.PUBLISHING, "Files vs. other code", "Other side")
 _FEATURES: Final = Topic(Section.FEATURES, "Features vs. plain code", "Plain code")
 _DELAYS: Final = Topic(Section.FEATURES, "Staging with and without a delay", "no delay")
 
@@ -157,6 +157,7 @@ CASES: Final = (
         partial(consuming.statements, consuming.insert_literals),
         {"One `INSERT` of 5,000 rows": 5000},
         (1.3,),
+        shown=0,
     ),
     Case(_JSON, publishing.small_events, {"2,000 small events": 2000}),
     Case(_JSON, publishing.from_a_model, {"10 MB from a pydantic model": _LINES_IN_10_MB}, (3,)),

@@ -57,7 +57,7 @@ _ONE_MESSAGE: Final = Topic(Section.CONSUMING, "One message per invocation vs. P
 _THREADS: Final = Topic(Section.CONSUMING, "Ten messages on threads vs. Powertools", "Powertools")
 _HOW: Final = {
     _ONE_MESSAGE: (
-        "This is the default. The times include waiting for AWS, on the share of a core that the memory size buys. "
+        "Elapsed time with the default settings, on the share of a core that the memory size buys. "
         "Both sides skip duplicates, verify the payload, and write one item."
     ),
     _THREADS: "The same work with [threads](guides/threads.md), which Powertools lacks. They overlap only waiting.",

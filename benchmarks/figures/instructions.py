@@ -62,7 +62,7 @@ def measure(_: object = None) -> Iterator[Figure]:
 
     Each count is divided by the count of a fixed reference task. That ratio is then checked against `EXPECTED`.
     """
-    task, *steps = _counts("claims")
+    task, *steps = map(sum, _counts("claims"))
     for (step, expected), count in zip(EXPECTED.items(), steps, strict=True):
         how = f"callgrind; the real adapters, logs and metrics on made-up clients: {count // ROUNDS:,} instructions"
         name = f"instructions to {step} a claim : a fixed task"
@@ -72,20 +72,18 @@ def measure(_: object = None) -> Iterator[Figure]:
 
 def measure_handlers(_: object = None) -> Iterator[Figure]:
     """Count the instructions that a typed handler and a middleware add to a small message and to a large one."""
-    counts = iter(_counts("handlers"))
+    counts = map(min, _counts("handlers"))  # the allocator and other threads add to some calls
     for lines in ORDER_LINES:
         plain = next(counts)
-        how = (
-            f"callgrind; an order of {lines} lines, for which the plain handler takes {plain // ROUNDS:,} instructions"
-        )
+        how = f"callgrind; an order of {lines} lines, for which the plain handler takes {plain:,} instructions"
         for kind in ("a typed handler", "a typed handler in a middleware"):
             name = f"{kind}, {lines} lines : a handler that calls parse"
             ratio = round(next(counts) / plain, 3)
             yield Figure.at_most(name, ratio, HANDLER_LIMIT, unit=Tally.TIMES_THE_INSTRUCTIONS, how=how)
 
 
-def _counts(steps: str) -> list[int]:
-    """Run `main` under Callgrind, and return the instructions of each step."""
+def _counts(steps: str) -> list[list[int]]:
+    """Run `main` under Callgrind, and return the instructions of each call of each step."""
     if shutil.which("valgrind") is None:
         raise BenchmarkError("valgrind is not installed.")
     with tempfile.TemporaryDirectory() as name:
@@ -94,8 +92,10 @@ def _counts(steps: str) -> list[int]:
         command += [f"--callgrind-out-file={folder}/counts", sys.executable, "-m", __name__, steps]
         environment = {"PATH": os.environ["PATH"], "PYTHONHASHSEED": "0", "TMPDIR": name}
         child.execute(command, environment=environment, timeout=600, what="callgrind", given="", log=folder)
-        dumps = "".join(path.read_text(encoding="utf-8") for path in sorted(folder.glob("counts.*")))
-    return [int(total) for total in re.findall(r"^totals: (\d+)", dumps, re.MULTILINE)][1:]
+        paths = sorted(folder.glob("counts.*"), key=lambda path: int(path.suffix[1:]))
+        dumps = "".join(path.read_text(encoding="utf-8") for path in paths)
+    _, *totals = map(int, re.findall(r"^totals: (\d+)", dumps, re.MULTILINE))
+    return [totals[first : first + ROUNDS] for first in range(0, len(totals), ROUNDS)]
 
 
 def _pipeline() -> Pipeline:
@@ -160,7 +160,7 @@ def main(kind: str) -> None:
     for step in steps:
         for _ in range(ROUNDS):
             step()
-        os.getppid()
+            os.getppid()
     os._exit(0)
 
 

@@ -37,7 +37,7 @@ _LOOP: Final = (sys.executable, "-m", "benchmarks.boto3_consumer")
 _TOPIC: Final = Topic(Section.CONSUMING, "A worker vs. boto3 and fanferro", "Other side")
 _HOW: Final = (
     "Both sides parse each message between two writes to a DynamoDB inbox. "
-    f"Against fanferro {FANFERRO_VERSION}, whose core is in Rust, both handle ten at a time."
+    f"Against fanferro {FANFERRO_VERSION}, both handle ten at a time."
 )
 
 
