@@ -8,7 +8,7 @@ import pkgutil
 import re
 from collections.abc import Iterator
 from dataclasses import fields, is_dataclass
-from typing import Any
+from typing import Any, get_args
 
 import pytest
 
@@ -18,12 +18,15 @@ from claim_check import errors, settings, telemetry, testing
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.foreign import extended_client
 from claim_check.inbox import InboxRow
+from claim_check.inbox.rows import REPLACING
 from claim_check.ingest.ledger import LedgerRow
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope_codec import decode, encode
 from claim_check.metrics import Metric
 from claim_check.spec import tables
 from claim_check.spec.tables import InboxState, LedgerState, OutboxState
+from claim_check.states.event_state import state_of
+from claim_check_ops.operations.find import results
 from tests.releases import surface
 from tests.support.dead_letters import dead_letter_copy
 from tests.support.pages import DOCS, ROOT, blocks
@@ -115,21 +118,43 @@ def test_every_metric_is_described_with_its_unit() -> None:
     assert described == {value: telemetry.unit_of(value) for name, value in vars(Metric).items() if name.isupper()}
 
 
-def states(where: str) -> set[str]:
-    """The states that the table of states lists for the inbox or the outbox."""
-    text = (REFERENCE / "stored-data.md").read_text(encoding="utf-8")
-    return set(re.findall(rf"^\| `(\w+)` \| {where} \|", text, re.MULTILINE))
+def states(heading: str) -> list[list[list[str]]]:
+    """The rows under a heading of the table of states. Each cell is a list of the names in it."""
+    text = (REFERENCE / "states.md").read_text(encoding="utf-8")
+    lines = text.partition(f"| **{heading}**")[2].partition("| **")[0].splitlines()
+    return [[re.findall(r"`([\w-]+)`", cell) for cell in line.split("|")[1:-1]] for line in lines if line[:3] == "| `"]
 
 
-def test_every_attribute_and_state_of_a_row_is_described() -> None:
+def test_the_table_of_states_has_every_stored_state_and_every_state_of_a_file() -> None:
+    assert {row[2][0] for row in states("In an outbox")} == set(get_args(OutboxState))
+    assert {row[2][0] for row in states("In a consumer's inbox")} == set(get_args(InboxState))
+    of_files = {name for name, value in vars(results).items() if name == value}
+    assert {row[0][0] for row in states("A partner file without a row")} == of_files
+
+
+def test_the_table_of_states_gives_the_names_that_find_and_an_application_get() -> None:
+    for names, _, (stored,), statuses, _ in states("In a consumer's inbox"):
+        for name in names:
+            row = InboxRow(
+                key="key",
+                state=stored,
+                consumer="orders",
+                sqs_message_id="message",
+                owner=f"{REPLACING}token" if name == "REPLACED" else "token",
+                last_code=None if name == stored else name.capitalize(),
+                lease_until=60,
+            )
+            assert (row.operator_decision or row.display.label) == name
+            assert [state_of(row, now).status for now in (0, 3601)] == [statuses[0], statuses[-1]]
+
+
+def test_every_attribute_of_a_row_is_described() -> None:
     inbox = {*tables.attribute_names(InboxRow).values(), tables.OPEN_SHARD, tables.OPEN_SINCE}
     assert rows("stored-data.md", "Inbox").keys() == inbox
-    assert states("Inbox") == set(InboxState.__args__)  # type: ignore[attr-defined]  # a Literal
     ledger = {*tables.attribute_names(LedgerRow).values(), tables.SORT_KEY} - {"bucket"}
     described = rows("stored-data.md", "S3 ingestion")
     assert ledger <= described.keys()
     assert set(LedgerState.__args__) <= set(re.findall(r"`(\w+)`", described["state"]))  # type: ignore[attr-defined]
-    assert states("Outbox") == set(OutboxState.__args__)  # type: ignore[attr-defined]
 
 
 def test_reference_describes_every_postgres_table_and_view_that_the_migrations_create() -> None:
