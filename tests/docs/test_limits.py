@@ -104,6 +104,25 @@ def test_each_row_of_the_limits_table_matches_its_constants(limit: str) -> None:
     assert numbers(limit)[: len(expected)] == expected
 
 
+@pytest.mark.parametrize(
+    "guide, words, limit",
+    [
+        ("direct-uploads", "are deleted after {} days", "Unconfirmed uploads are kept for"),
+        ("handlers", "more than {} items or about {} MB", "Writes in a DynamoDB transaction"),
+        ("large-loads", "has {} minutes by default", "Timeout"),
+        ("large-loads", "transaction holds {} items", "Writes in a DynamoDB transaction"),
+        ("outbox", "reaches {} messages", "Unsent messages per FIFO group, in DynamoDB"),
+        ("packaging", "limit of {} MiB", "Code and dependencies, unzipped"),
+        ("postgresql", "the default of {} ", "PostgreSQL connections that an app's constructs may open"),
+        ("publishing", "about {} MiB", "Payload sent through a `ProducerFunction`"),
+        ("webhooks", "within {} seconds", "Time for an endpoint to respond"),
+    ],
+)
+def test_a_guide_states_the_same_number_as_the_table(guide: str, words: str, limit: str) -> None:
+    stated = words.format(*(f"{number:,g}" for number in numbers(limit)))
+    assert stated in (DOCS / "guides" / f"{guide}.md").read_text(encoding="utf-8")
+
+
 def pipeline(**settings: Any) -> ClaimCheckPipeline:
     stack = cdk.Stack(cdk.App(context={"aws:cdk:bundling-stacks": []}), "Limits")
     package = EXAMPLES / "first_pipeline" / "invoices"
