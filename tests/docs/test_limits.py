@@ -27,7 +27,9 @@ from claim_check_cdk.rules import subscriptions
 from claim_check_cdk.stores import postgres_store
 from tests.support.pages import DOCS, EXAMPLES
 
-ROWS = dict(re.findall(r"^\| (.+?) \| (.+) \|$", (DOCS / "limits.md").read_text(encoding="utf-8"), re.MULTILINE))
+ALLOWED_VALUES = (DOCS / "reference" / "messages.md").read_text(encoding="utf-8").partition("### Allowed values")[2]
+TABLES = (DOCS / "limits.md").read_text(encoding="utf-8") + ALLOWED_VALUES.partition("###")[0]
+ROWS = dict(re.findall(r"^\| (.+?) \| (.+) \|$", TABLES, re.MULTILINE))
 RETRY_SECONDS = sum(map(DEFAULT_BACKOFF.ceiling, range(1, limits.DEFAULT_MAX_ATTEMPTS)))
 
 CONSTANTS = {
@@ -40,9 +42,10 @@ CONSTANTS = {
     ),
     "Events that `publish_batch` takes from a generator at a time": (windows.WINDOW_EVENTS, windows.WINDOW_BYTES / MIB),
     "Payload sent through a `ProducerFunction`": (invocation.MAX_PAYLOAD_BYTES / MIB,),
-    "Event ID and group ID": (event.MESSAGE_ID_MAX_LENGTH,),
-    "Idempotency key and correlation ID": (event.KEY_MAX_LENGTH,),
-    "`domain_ref`": (event.DOMAIN_REF_MAX_BYTES / KIB,),
+    "Message ID": (1, event.MESSAGE_ID_MAX_LENGTH),
+    "Group ID": (1, event.MESSAGE_ID_MAX_LENGTH),
+    "Idempotency key, correlation ID": (1, event.KEY_MAX_LENGTH),
+    "Domain reference": (2, 53, 1, event.DOMAIN_REF_MAX_BYTES),  # integers go up to 2^53 - 1
     "Your own message attributes": (limits.USER_ATTRIBUTES_MAX,),
     "Memory": (
         limits.DEFAULT_MEMORY_MIB,
@@ -130,7 +133,7 @@ def pipeline(**settings: Any) -> ClaimCheckPipeline:
 
 
 def test_a_name_can_be_as_long_as_stated() -> None:
-    longest = "a" * int(numbers("Tenant ID and event type")[0])
+    longest = "a" * int(numbers("Tenant ID, event type")[1])
     assert object_keys.NAME_PATTERN.fullmatch(longest)
     assert not object_keys.NAME_PATTERN.fullmatch(longest + "a")
 
