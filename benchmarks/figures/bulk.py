@@ -1,6 +1,6 @@
 """Compares `@batched` with Powertools and with a hand-written bulk handler, against an API that takes 100 ms a call.
 
-Each side gets 200 small messages in invocations of 50, on the one core that 1,769 MiB buys, and sends each order
+Each side gets 500 small messages in invocations of 50, on the one core that 1,769 MiB buys, and sends each order
 to the API. All three skip duplicates, by writing to DynamoDB before and after the call. Powertools calls the API for
 each message. The hand-written handler claims its messages on threads, calls the API once, and completes them in bulk.
 """
@@ -33,7 +33,7 @@ from claim_check.spec.limits import KIB
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
-MESSAGES: Final = 200
+MESSAGES: Final = 500
 BATCH_SIZE: Final = 50
 API_SECONDS: Final = 0.1
 
