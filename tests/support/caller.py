@@ -6,7 +6,7 @@ from claim_check_ops.local.isolation import isolated
 
 _SETTINGS = ("CLAIM_CHECK_", "OTEL_", "POWERTOOLS_", "PG", "DATABASE_URL", "_X_AMZN_TRACE_ID")
 _PIP_INDEXES = ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS")
-_FOR_TESTS = ("CLAIM_CHECK_TEST_ALL", "CLAIM_CHECK_SCREENSHOTS")
+_FOR_TESTS = ("CLAIM_CHECK_TEST_ALL",)
 # With these, commands wrap lines or print escape sequences, although they write to a pipe.
 _APPEARANCE = ("COLUMNS", "LINES", "TERMINAL_WIDTH", "FORCE_COLOR", "PY_COLORS", "GITHUB_ACTIONS", "TTY_COMPATIBLE")
 

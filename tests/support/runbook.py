@@ -54,7 +54,7 @@ def row_about(title: str) -> str:
 def with_links(advice: str) -> str:
     """A page's or a command's advice, followed by the sections and table rows that its links lead to."""
     targets = {anchor: row for row, anchor in re.findall(r'^(\| <a id="([\w-]+)">.+)$', RUNBOOK, re.MULTILINE)}
-    headings = re.findall(r"^## (.+)$", RUNBOOK + RECOVERY, re.MULTILINE)
+    headings = re.findall(r"^##+ (.+)$", RUNBOOK + RECOVERY, re.MULTILINE)
     targets |= {one.lower().replace(" ", "-"): section(one) for one in headings}
     for anchor in re.findall(r"docs/(?:runbook|operate/recovery)\.md#([\w-]+)", advice):
         advice += targets[anchor]

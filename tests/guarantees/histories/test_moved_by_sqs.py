@@ -94,7 +94,7 @@ def test_a_skipped_message_stays_if_its_copy_cannot_be_saved(account, system, on
     report = system.report("dlq redrive --go")
     (stayed,) = report["stayed"]
     assert "write access to the inbox" in stayed["text"]
-    assert ("FIFO group" in stayed["text"]) == bool(on_poison)
+    assert "can hold back later messages of its group" in stayed["text"]
     assert (report["succeeded"], len(dlq.messages)) == (True, 1)
 
 

@@ -203,8 +203,8 @@ def test_a_withdrawn_files_correction_leaves_each_row_once(account, shop, store_
     withdraw(shop, "in/a.csv")
     account.wait(minutes=20)
     committed = list(shop.applied())
-    advice = printed(account, "dlq redrive") if source == "CLI" else row_about("MissingPayload")
-    assert "MissingPayload" in advice
+    advice = printed(account, "dlq redrive") if source == "CLI" else section("MissingPayload")
+    assert "newer upload corrects" in advice
 
     drop(shop, correction, csv_file(40))
     delete_the_dead_letter(shop)
@@ -304,7 +304,7 @@ def test_starting_a_load_over_keeps_the_bookings_of_its_staged_events(
         outbox = StagingOutbox.from_environment()
     drop(shop, "in/a.csv", file_of([*range(20), "wrong"]))
 
-    is_warned = "keep the writes that your handler [skips for a repeat]" in how_to_start_over(shop, source)
+    is_warned = "Keep the writes that your handler [skips for a repeat]" in how_to_start_over(shop, source)
     execute(shop, "DELETE FROM effect WHERE name LIKE 'line/%'" if is_warned else "DELETE FROM effect")
     delete_the_dead_letter(shop)
     drop(shop, "in/2/a.csv", csv_file(40))

@@ -1,7 +1,4 @@
-"""What an operator sees: in a terminal of 80 columns, and in a browser that is used with the keyboard only.
-
-To retake the pictures in docs/images, run this file with ``CLAIM_CHECK_SCREENSHOTS=1`` and ``-k browser``.
-"""
+"""What an operator sees: in a terminal of 80 columns, and in a browser that is used with the keyboard only."""
 
 from __future__ import annotations
 
@@ -27,7 +24,6 @@ from claim_check_ops.ui.server import serve
 from demo.waiting import wait_until
 from tests.support.browser import Browser
 from tests.support.deployed import run_command
-from tests.support.pages import DOCS
 from tests.support.programs import needs
 from tests.support.shop import Shop, order
 
@@ -36,7 +32,6 @@ pytestmark = pytest.mark.integration
 HOSTILE = "<img/src=x/onerror=alert(1)>'\"&"
 TENANTS = ("acme", "globex", "initech")
 PHONE = (400, 800)
-PICTURE = (1360, 750)
 COMMANDS = (
     "status",
     "dlq list --consumer orders --messages",
@@ -119,13 +114,9 @@ class Operator(Browser):
         self.choose("Start", until)
         return str(command).removeprefix("claim-check --local ")
 
-    def picture(self, name: str, color_scheme: str) -> str:
+    def background(self, color_scheme: str) -> str:
         """Look at the page in a color scheme; returns its background."""
         self.prefer(color_scheme)
-        if os.environ.get("CLAIM_CHECK_SCREENSHOTS"):
-            self.resize(*PICTURE)
-            self.evaluate("document.activeElement.blur(); scrollTo(0, 0)")
-            (DOCS / "images" / f"{name}.png").write_bytes(self.screenshot())
         self.resize(*PHONE)
         return str(self.evaluate("getComputedStyle(document.body).backgroundColor"))
 
@@ -167,7 +158,7 @@ def test_an_incident_can_be_resolved_in_the_browser_with_only_the_keyboard(shop:
         assert operator.evaluate("document.querySelectorAll('[open]').length") == 1, "a refresh folds nothing"
         operator.press_enter()  # and keeps the focus
         assert not re.search("ALARM|claim-check --local", operator.reach("3 of 5 components need attention"))
-        assert operator.picture("status", "light") == "rgb(246, 247, 249)"
+        assert operator.background("light") == "rgb(246, 247, 249)"
         shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("payments"), Enabled=False)  # no more attempts
         assert re.search(r"\d minutes ago", operator.choose("shop/outbox", "not-sent"))
 
@@ -188,7 +179,7 @@ def test_an_incident_can_be_resolved_in_the_browser_with_only_the_keyboard(shop:
         operator.choose("Back to the consumer", "List 26 messages")
         operator.choose("List", "0 selected")
         selected = {operator.select(), operator.select()}
-        assert operator.picture("dead-letters", "dark") == "rgb(17, 21, 27)"
+        assert operator.background("dark") == "rgb(17, 21, 27)"
         operator.choose("Next", "2 selected, 2 on other pages")
         selected.add(operator.select())
         completed = shop.applied().keys()

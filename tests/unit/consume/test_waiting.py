@@ -63,6 +63,13 @@ def test_a_wait_at_the_last_receive_ends_as_a_dead_letter(consume, fifo):
     assert "maximum receive count" in error
 
 
+def test_a_delayed_failure_at_the_last_receive_is_left_for_sqs_to_move(consume):
+    world = Fakes()
+    sent = world.send()
+    consume(world, raising(*[RetryLater("busy", seconds=1)] * 3), max_receive_count=3)
+    assert (world.dead_lettered(), world.effects(sent)) == ([], 1)  # this queue has no redrive policy
+
+
 def test_a_receive_count_that_was_raised_on_the_queue_lets_the_wait_continue(consume):
     world = Fakes()
     sent = world.send()
