@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from claim_check.settings import RelaySettings
     from claim_check.sql import Database
 
-EVENTS: Final = 20_000
+EVENTS: Final = 100_000
 GROUPS: Final = 1000
 DYNAMODB_EVENTS: Final = 5000
 
