@@ -127,7 +127,7 @@ def test_the_emulator_is_reached_without_a_proxy(given, expected):
 @pytest.mark.slow
 @pytest.mark.parametrize("paths", [[], ["tests/unit/messages/test_event.py"]])
 def test_pytest_collects_only_the_infrastructure_tests_when_no_path_is_given(paths):
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-o", "python_files=test_event*.py", *paths]
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-o", "python_files=test_outbox.py", *paths]
     printed = subprocess.check_output(command, cwd=ROOT, text=True)
     assert set(re.findall(r"^tests/(\w+)", printed, re.MULTILINE)) == {"unit" if paths else "infrastructure"}
     assert ("`make test`" in printed) == (not paths)
