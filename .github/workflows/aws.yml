@@ -32,10 +32,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - uses: actions/setup-node@v6
         with:
-          node-version: "24"
+          node-version: "26"
           package-manager-cache: false
       - run: make setup
       - uses: aws-actions/configure-aws-credentials@v6
@@ -74,10 +74,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - uses: actions/setup-node@v6
         with:
-          node-version: "24"
+          node-version: "26"
           package-manager-cache: false
       - run: make setup
       - uses: aws-actions/configure-aws-credentials@v6

@@ -22,7 +22,7 @@ jobs:
           python-version: "3.11" # the oldest supported version
       - uses: actions/setup-node@v6
         with:
-          node-version: "24"
+          node-version: "26"
           package-manager-cache: false
       - uses: ./.github/actions/install-programs
       - run: make test-all
@@ -41,7 +41,7 @@ jobs:
           python-version: "3.14" # the default Lambda runtime's, because new releases drop old Pythons first
       - uses: actions/setup-node@v6
         with:
-          node-version: "24"
+          node-version: "26"
           package-manager-cache: false
       - uses: ./.github/actions/install-programs
       - name: Run the unit, contract, and stack tests with the newest dependencies

@@ -138,7 +138,6 @@ class Environment:
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",  # a project has none of ours
             "CDK_VALIDATION": "false",  # half of the time of a synth
             "CDK_DISABLE_STACK_TRACE": "true",  # of an app in Python, it names only the CDK's own runtime
-            "JSII_SILENCE_WARNING_END_OF_LIFE_NODE_VERSION": "20",
             "PATH": os.pathsep.join(tools),
         }
 
