@@ -7,7 +7,7 @@ from typing import Final
 
 BOTO3: Final = frozenset({"boto3", "botocore", "dateutil", "jmespath", "s3transfer", "six", "urllib3"})
 
-NEWEST_KNOWN_MINOR: Final = 14
+NEWEST_KNOWN_MINOR: Final = 15
 """The newest Python 3 minor version that these lists cover. A later one may have additional standard modules."""
 
 AMAZON_LINUX_2023_SINCE_MINOR: Final = 12
@@ -16,11 +16,12 @@ AMAZON_LINUX_2023_SINCE_MINOR: Final = 12
 _OTHERS: Final = frozenset(
     {"awslambdaric", "bootstrap", "pip", "runtime_client", "simplejson", "snapshot_restore_py", "test"}
 )
-ADDED_IN: Final = {"annotationlib": 14, "compression": 14}
+ADDED_IN: Final = {"annotationlib": 14, "compression": 14, "profiling": 15}
 _REMOVED_IN: Final = {
     12: "asynchat asyncore distutils imp pkg_resources setuptools smtpd",
     13: "aifc audioop cgi cgitb chunk crypt imghdr lib2to3 mailcap nis nntplib ossaudiodev pipes sndhdr spwd sunau "
     "telnetlib uu xdrlib",
+    15: "sre_compile sre_constants sre_parse",
 }
 
 

@@ -72,7 +72,7 @@ def check_imports(
         limit = f"neither Lambda nor the function's asset has it, so importing psycopg would fail{unless}"
         fix = "depend on psycopg[binary], which includes libpq"
         yield Finding(_RULE, function, "psycopg needs the library libpq", limit, fix, severity=severity)
-    for name, added in ADDED_IN.items():  # `HandlerCode` knows only the standard modules of this machine's Python.
+    for name, added in ADDED_IN.items():  # `HandlerCode` checks the other standard modules, which every runtime has.
         if added <= int(minor) and source_of(asset.path, name) and not has_other_code:
             limit = f"Python 3.{minor} has one too, so importing either can fail"
             fix = "rename it, and update its imports"

@@ -14,6 +14,7 @@ from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, ForeignMessa
 from claim_check_cdk.packaging import uv
 from claim_check_cdk.packaging.bundling import BundlingError, bundle
 from claim_check_cdk.packaging.import_scan import ImportScan
+from claim_check_cdk.packaging.lambda_runtime import has_module
 from claim_check_cdk.packaging.requirements import requirements_of
 from claim_check_cdk.packaging.wheels import versions_in
 from tests.support.templates import all_errors_of
@@ -23,6 +24,8 @@ pytestmark = pytest.mark.slow
 
 HANDLE = "def handle(message, tx): ...\n"
 HERE = f"{sys.version_info.major}.{sys.version_info.minor}"
+# Naming a runtime that the CDK lacks would make cdk-nag report every later test's functions as outdated.
+PARSED_HERE = min(HERE, "3.14")
 PYPROJECT = '[project]\nname = "shop"\nversion = "1"\n'
 
 
@@ -283,7 +286,7 @@ def test_an_outdated_boto3_fails_synthesis(tmp_path, stack) -> None:
     assert "boto3 1.20.0, but the library needs boto3>=1.37" in all_errors(stack)
 
 
-def pipeline_of(stack, folder, handler="handler.handle", python=HERE):
+def pipeline_of(stack, folder, handler="handler.handle", python=PARSED_HERE):
     options = {"runtime": lambda_.Runtime(f"python{python}", lambda_.RuntimeFamily.PYTHON)}
     return ClaimCheckPipeline(
         stack, "Pipeline", handler=handler, handler_package=folder, alarms=False, function_options=options
@@ -424,10 +427,17 @@ def test_an_ingests_namespace_package_may_have_a_module_with_a_standard_name(tmp
 
 
 @pytest.mark.usefixtures("runtime")
-@pytest.mark.parametrize("version, clashes", [("3.13", False), ("3.14", True)])
-def test_a_clash_with_only_the_runtimes_python_is_reported(tmp_path, stack, monkeypatch, version, clashes) -> None:
-    monkeypatch.setattr(sys, "stdlib_module_names", sys.stdlib_module_names - {"compression"})
-    code = write_files(tmp_path / "code", {"main.py": f"import compression\n{HANDLE}", "compression.py": ""})
+@pytest.mark.parametrize(
+    "name, version, clashes",
+    [("compression", "3.13", False), ("compression", "3.14", True), ("profiling", "3.14", False)],
+)
+def test_a_new_standard_module_clashes_only_if_the_runtime_has_it(tmp_path, stack, name, version, clashes) -> None:
+    code = write_files(tmp_path / "code", {"main.py": f"import {name}\n{HANDLE}", f"{name}.py": ""})
     options = {"runtime": lambda_.Runtime(f"python{version}", lambda_.RuntimeFamily.PYTHON)}
     ClaimCheckFunction(stack, "Api", handler="main.handle", handler_package=code, function_options=options)
-    assert ("module named compression" in all_errors(stack)) == clashes
+    assert (f"module named {name}" in all_errors(stack)) == clashes
+
+
+@pytest.mark.parametrize("name, in_3_14, in_3_15", [("profiling", False, True), ("sre_parse", True, False)])
+def test_a_runtimes_modules_do_not_depend_on_the_python_that_synthesizes(name, in_3_14, in_3_15):
+    assert (has_module(name, 14), has_module(name, 15)) == (in_3_14, in_3_15)
