@@ -11,6 +11,7 @@ import sys
 import uuid
 import zipfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -70,6 +71,23 @@ def send(aws: EmbeddedAws, stack: DeployedStack, body: str) -> dict[str, Any]:
     return printed
 
 
+def create_function(aws, source, *, variables=None, empty_files=()):
+    """Create the function ``own``, whose handler is ``handle`` in the source."""
+    code = io.BytesIO()
+    with zipfile.ZipFile(code, "w") as archive:
+        archive.writestr("own.py", source)
+        for name in empty_files:
+            archive.writestr(name, "")
+    aws.lambda_.create_function(
+        FunctionName="own",
+        Runtime="python3.13",
+        Role="arn:aws:iam::000000000000:role/own",
+        Handler="own.handle",
+        Code={"ZipFile": code.getvalue()},
+        Environment={"Variables": variables or {}},
+    )
+
+
 def alive(pid: int) -> bool:
     """Whether a process runs; one that ended and was not yet collected does not."""
     listed = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False)  # noqa: S607 - any ps will do
@@ -103,19 +121,22 @@ def test_parent_environment_does_not_leak_into_functions(assembly: Path, monkeyp
 @pytest.mark.parametrize("variables, offset", [({}, "+0000"), ({"TZ": "EST5"}, "-0500")])
 def test_a_function_runs_in_utc_unless_it_sets_its_own_time_zone(variables, offset, monkeypatch) -> None:
     monkeypatch.setenv("TZ", "JST-9")
-    code = io.BytesIO()
-    with zipfile.ZipFile(code, "w") as archive:
-        archive.writestr("clock.py", "import time\ndef handle(*_): return time.strftime('%z')")
     with EmbeddedAws() as aws:
-        aws.lambda_.create_function(
-            FunctionName="clock",
-            Runtime="python3.13",
-            Role="arn:aws:iam::000000000000:role/clock",
-            Handler="clock.handle",
-            Code={"ZipFile": code.getvalue()},
-            Environment={"Variables": variables},
+        create_function(aws, "import time\ndef handle(*_): return time.strftime('%z')", variables=variables)
+        assert offset in aws.lambda_.invoke(FunctionName="own")["Payload"].read().decode()
+
+
+def test_a_function_that_is_updated_during_its_cold_start_keeps_all_its_code(own_aws: EmbeddedAws) -> None:
+    modules = [f"package_{number}/__init__.py" for number in range(2000)]
+    source = f"import glob  # {uuid.uuid4()}, so that it isn't unpacked yet\ndef handle(*_): return glob.glob('*/*.py')"
+    create_function(own_aws, source, empty_files=modules)
+    with ThreadPoolExecutor() as threads:
+        started = threads.submit(own_aws.lambda_.invoke, FunctionName="own")
+        wait_until(
+            lambda: started.done() or any(own_aws.folder.glob("tmp/*/code.zip")), what="the cold start", interval=0.001
         )
-        assert offset in aws.lambda_.invoke(FunctionName="clock")["Payload"].read().decode()
+        own_aws.lambda_.update_function_configuration(FunctionName="own", Timeout=30)
+    assert set(json.load(own_aws.lambda_.invoke(FunctionName="own")["Payload"])) == set(modules)
 
 
 def test_postgresql_runs_in_utc_like_the_functions(monkeypatch) -> None:
