@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import sqlite3
+import subprocess
+import sys
 import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
@@ -27,6 +29,7 @@ from claim_check import safe_to_repeat
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, InvalidSetting
 from claim_check.testing import InMemoryOutbox, run
 from demo.waiting import wait_until
+from tests.support import late_imports
 from tests.support.examples import load
 from tests.support.harness import Fakes
 from tests.support.outbox_world import event_of
@@ -293,6 +296,23 @@ def test_a_handler_that_writes_with_its_own_engine_is_rejected(world, address, u
     assert "creator=tx.join" in str(run(lambda _message, _tx: write(engine, "outside"), database=url).error)
     run(lambda _, tx: write(sa.create_engine("postgresql+psycopg://", creator=tx.join), "inside"), database=url)
     assert world.orders() == ["inside"]
+
+
+@pytest.mark.parametrize(
+    "handler, imported, error",
+    [
+        ("forget_a_flush", [], "never flushed"),
+        ("forget_a_flush", ["sqlalchemy"], "never flushed"),
+        ("write_with_an_own_engine", [], "its own SQLAlchemy engine"),
+        ("write_with_django", [], "Django's ORM"),
+        ("write_with_django", ["django.db.models"], "Django's ORM"),
+    ],
+)
+def test_the_first_message_is_checked_although_its_handler_imports_the_orm(world, url, handler, imported, error):
+    command = [sys.executable, "-P", late_imports.__file__, handler, url, *imported]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert error in done.stderr
+    assert (done.returncode, world.orders()) == (0, [])
 
 
 def upsert(engine, name="a"):

@@ -1,6 +1,6 @@
 """Prepares Powertools, Django, and SQLAlchemy for one message.
 
-The code for an ORM is loaded only if the application has imported that ORM.
+The code for an ORM is loaded only once the application has imported that ORM.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from claim_check.handler.orm_writes import watching_handler
+from claim_check.private_apis.import_hooks import when_imported
 from claim_check.private_apis.log_keys import own_log_keys
 
 
@@ -17,16 +18,26 @@ from claim_check.private_apis.log_keys import own_log_keys
 def adapting_libraries(effect_token: str | None = None) -> Iterator[None]:
     """Enclose a message's calls of its handler. With ``effect_token``, reject ORM writes outside the transaction."""
     with own_log_keys():
-        if "sqlalchemy.engine" in sys.modules:
-            from claim_check.private_apis import sqlalchemy_engines  # shortens other cold starts
-
-            sqlalchemy_engines.listen()
+        when_imported("sqlalchemy", _listen_to_sqlalchemy)
+        when_imported("django.db.backends.signals", _listen_to_django)
         earlier_blocks = _prepare_django()
         try:
             with watching_handler(effect_token, earlier_blocks):
                 yield
         finally:
             close_django_connections(only_pooled=True)  # a pool may have fewer connections than there are threads
+
+
+def _listen_to_sqlalchemy() -> None:
+    from claim_check.private_apis import sqlalchemy_engines  # shortens other cold starts
+
+    sqlalchemy_engines.listen()
+
+
+def _listen_to_django() -> None:
+    from claim_check.private_apis import django_connections  # shortens other cold starts
+
+    django_connections.listen()
 
 
 def _prepare_django() -> set[object]:

@@ -10,6 +10,7 @@ name in ``tests/unit/private_apis``, except for those that need PostgreSQL, whos
     futures              The local variables of the generator that Executor.map returns
     event_loops          Coroutines' frames, and Future._log_traceback
     shared_loop          asyncio's functions that set the current loop and task
+    import_hooks         The finders in sys.meta_path, and their loaders
     log_keys             The attributes of Powertools' log formatter
     botocore_fixes       botocore's connection pools, parsers, loaders, and credentials
     credential_errors    The frames and the wording of botocore's errors

@@ -39,7 +39,6 @@ def _connections_of_this_thread() -> list[Any]:
         return []
     if sys.modules["django"].VERSION < _WITH_HEALTH_CHECKS:
         return []
-    _listen_once()
     return list(connections.all(initialized_only=True))
 
 
@@ -67,10 +66,12 @@ def _request_health_checks(own: list[Any]) -> None:
 
 
 @cache
-def _listen_once() -> None:
+def listen() -> None:
+    """Watch each connection that's opened from now on."""
     from django.db.backends.signals import connection_created  # optional, and already imported by the application
 
-    connection_created.connect(_watch)
+    if sys.modules["django"].VERSION >= _WITH_HEALTH_CHECKS:
+        connection_created.connect(_watch)
 
 
 def _watch(connection: Any, **_signal: object) -> None:

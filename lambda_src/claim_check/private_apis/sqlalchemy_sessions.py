@@ -12,6 +12,7 @@ from weakref import WeakSet
 
 from claim_check.handler.unit_of_work import UnitOfWork, find_unit
 from claim_check.private_apis.decorators import check_added, may_be_decorated
+from claim_check.private_apis.import_hooks import when_imported
 from claim_check.sql.handler_connection import JoinedConnection
 
 _used: Final[ContextVar[Sessions | None]] = ContextVar("sessions of a handler", default=None)
@@ -33,8 +34,7 @@ class Sessions:
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        if "sqlalchemy.orm" in sys.modules:
-            _listen_once()
+        when_imported("sqlalchemy.orm", _listen_once)
         token = _used.set(self)
         try:
             yield
