@@ -179,3 +179,13 @@ def test_constructs_share_their_facts_and_are_checked_in_a_stack_that_was_given_
         source.PayloadBucket(stack, "Bucket", lifecycle_rules=rules).retain_for(queue)
         with pytest.raises(RuntimeError, match="must be at least 69 d"):
             Template.from_stack(stack)
+
+
+def test_an_error_that_both_the_fork_and_the_package_find_is_printed_once(fork):
+    stack = new_stack()
+    for source in (fork, package):
+        source.MessageQueue(stack, source.__name__, visibility_timeout=cdk.Duration.minutes(1))
+    for _ in range(2):
+        with pytest.raises(RuntimeError) as failure:
+            Template.from_stack(stack)
+        assert str(failure.value).count("claim-check:visibility-too-short") == 2

@@ -80,7 +80,11 @@ def _add(scope: IConstruct, fact: Record) -> None:
     stage = stage_of(scope)
     if stage not in _records:
         _records[stage] = []
-        refuse_at_synth(stage, lambda: _finish(stage))
+        # Copies of this code share one validation, so that an error that several of them find is printed once.
+        checks = shared_list(stage, f"checks of {stage.node.path}")
+        if not checks:
+            refuse_at_synth(stage, lambda: [error for check in checks for error in check()])
+        checks.append(lambda: _finish(stage))
     if fact not in _records[stage]:
         _records[stage].append(fact)
 
