@@ -12,12 +12,12 @@ from constructs import Construct
 
 import claim_check_cdk
 from tests.support import every_construct
+from tests.support.make import make
 from tests.support.unlocked_packages import EXCLUDE_NEWER
 
 ROOT = Path(__file__).parents[3]
 # Naming jsii gets the lowest one that the CDK allows, as in an app that was locked back then.
 OLD_PACKAGES = ("cdk-nag>=2.37,<3", "jsii>=1.113", "pydantic>=2.7", "urllib3>=1.26.19,<2")
-OLDEST_PYTHON = "3.11"
 TEST_TOOLS = ("hypothesis", "pytest", "pytest-timeout", "sqlalchemy", "trustme")
 APPS = ("ops/claim_check_ops/project", "docs/examples/company", "docs/examples/ingest", "docs/examples/outbox")
 ACCOUNT = {"CDK_DEFAULT_ACCOUNT": "000000000000", "CDK_DEFAULT_REGION": "us-east-1"}
@@ -73,7 +73,8 @@ def python(tmp_path_factory):
     """The interpreter of an environment that has the lowest versions, which have no wheels for a recent Python."""
     folder = tmp_path_factory.mktemp("lowest") / "venv"
     uv = (sys.executable, "-m", "uv")
-    run(*uv, "venv", "--no-project", "--python", OLDEST_PYTHON, folder)
+    make(".build/venv-oldest/.created")
+    run(*uv, "venv", "--no-project", "--python", ROOT / ".build/venv-oldest/bin/python", folder)
     lowest = ("--resolution", "lowest-direct", "-r", "pyproject.toml", "--extra", "cli", *OLD_PACKAGES)
     tools = (f"{name}=={version(name)}" for name in TEST_TOOLS)
     run(*uv, "pip", "install", *EXCLUDE_NEWER, "--python", folder, *lowest, *tools)
