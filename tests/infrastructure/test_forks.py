@@ -161,6 +161,15 @@ def test_the_packages_rules_check_a_fork_in_the_same_app(fork):
     assert rules_broken_in(stack) == {"encryption", "receive-count"}
 
 
+@pytest.mark.parametrize("retention_days, rules", [(4, set()), (14, {"payload-retention", "row-retention"})])
+def test_a_copied_inbox_is_checked_like_the_original(retention_days, rules):
+    stack = new_stack()
+    inbox = edited(package.InboxTable, "class InboxTable(", "class InboxTable(  # a copy\n")(stack, "Inbox")
+    tested = pipeline(stack, inbox=inbox)
+    cfn_at(tested.queue, "Queue").add_property_override("MessageRetentionPeriod", retention_days * 86_400)
+    assert rules_broken_in(stack) == rules
+
+
 @pytest.mark.parametrize("factor, rules", [(2, set()), (0, {"visibility-too-short"})])
 def test_the_visibility_factor_is_changed_in_the_construct_alone(fork, factor, rules):
     queue = edited(fork.MessageQueue, "_VISIBILITY_FACTOR: Final = 6", f"_VISIBILITY_FACTOR: Final = {factor}")
