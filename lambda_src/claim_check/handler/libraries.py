@@ -29,9 +29,10 @@ def adapting_libraries(effect_token: str | None = None) -> Iterator[None]:
 
 
 def _listen_to_sqlalchemy() -> None:
-    from claim_check.private_apis import sqlalchemy_engines  # shortens other cold starts
+    if "sqlalchemy.engine" in sys.modules:  # a test's mock of the package has no submodules
+        from claim_check.private_apis import sqlalchemy_engines  # shortens other cold starts
 
-    sqlalchemy_engines.listen()
+        sqlalchemy_engines.listen()
 
 
 def _listen_to_django() -> None:

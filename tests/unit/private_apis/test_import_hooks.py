@@ -2,6 +2,7 @@
 
 import importlib
 import importlib.util
+import subprocess
 import sys
 import threading
 import uuid
@@ -60,6 +61,15 @@ def test_a_missing_library_raises_the_usual_error(monkeypatch, is_blocked):
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module(name)
     assert seen == []
+
+
+def test_a_test_may_replace_sqlalchemy_with_a_mock():
+    program = (
+        "import sys, unittest.mock, claim_check.testing\n"
+        "sys.modules['sqlalchemy'] = unittest.mock.MagicMock()\n"
+        "assert not claim_check.testing.run(lambda message, tx: None).dead_letters"
+    )
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_the_action_waits_for_an_import_that_another_thread_has_begun(library, monkeypatch):
