@@ -206,7 +206,10 @@ OUTAGES = [
     (apps.pipeline, causes.function_is_throttled, ["FunctionErrors"]),
     (apps.pipeline, causes.consumer_stops_after_working, ["ConsumerStopped", "WorkAge"]),
 ]
-"""Run for two hours with the `UNEVEN` traffic. Each has all of its notifications, in order."""
+"""Run for two hours with the `UNEVEN` traffic. Each has all of its notifications, beginning with the first.
+
+The order of the others can depend on when messages arrive, relative to a schedule.
+"""
 
 
 def name_of(value):
@@ -298,7 +301,8 @@ UNEVEN = [("one every ten minutes", 0), *(("random arrivals", seed) for seed in 
 @pytest.mark.parametrize("app, cause, alarms", OUTAGES, ids=name_of)
 def test_an_outage_pages_once_per_alarm_and_sends_no_ok(account, monkeypatch, *, app, cause, alarms, traffic, seed):
     for pages in run(Scene(account, monkeypatch, app), cause, traffic, 2 * HOUR, seed=seed).values():
-        assert [(page.alarm, page.state) for page in pages] == [(alarm, "ALARM") for alarm in alarms]
+        assert sorted((page.alarm, page.state) for page in pages) == sorted((alarm, "ALARM") for alarm in alarms)
+        assert pages[0].alarm == alarms[0]
         assert pages[0].minute <= 30
 
 
