@@ -206,10 +206,7 @@ OUTAGES = [
     (apps.pipeline, causes.function_is_throttled, ["FunctionErrors"]),
     (apps.pipeline, causes.consumer_stops_after_working, ["ConsumerStopped", "WorkAge"]),
 ]
-"""Run for two hours with the `UNEVEN` traffic. Each has all of its notifications, beginning with the first.
-
-The order of the others can depend on when messages arrive, relative to a schedule.
-"""
+"""Run for two hours with the `UNEVEN` traffic. Each has all of its notifications, in order."""
 
 
 def name_of(value):
@@ -301,8 +298,11 @@ UNEVEN = [("one every ten minutes", 0), *(("random arrivals", seed) for seed in 
 @pytest.mark.parametrize("app, cause, alarms", OUTAGES, ids=name_of)
 def test_an_outage_pages_once_per_alarm_and_sends_no_ok(account, monkeypatch, *, app, cause, alarms, traffic, seed):
     for pages in run(Scene(account, monkeypatch, app), cause, traffic, 2 * HOUR, seed=seed).values():
-        assert sorted((page.alarm, page.state) for page in pages) == sorted((alarm, "ALARM") for alarm in alarms)
-        assert pages[0].alarm == alarms[0]
+        expected = [(alarm, "ALARM") for alarm in alarms]
+        # A schedule times the first of these two, and the traffic times the second, so either can come first.
+        is_race = traffic == "random arrivals" and alarms[-2:] == ["ReconciliationStopped", "WorkAge"]
+        swapped = [*expected[:-2], *reversed(expected[-2:])]
+        assert [(page.alarm, page.state) for page in pages] in ([expected, swapped] if is_race else [expected])
         assert pages[0].minute <= 30
 
 
