@@ -99,7 +99,7 @@ def test_the_fork_has_the_same_template_and_acknowledgments_as_the_package(fork)
     assert built_with(fork) == built_with(package)
 
 
-@pytest.mark.medium(keep_every=5)
+@pytest.mark.partly_slow(keep_every=5)
 @pytest.mark.parametrize(
     "of_queue, of_bucket, override, rule",
     [

@@ -16,7 +16,7 @@ from tests.support.sql_loads import insert, url_with_empty_table, written
 from tests.support.sql_outbox_world import SqlWorld
 from tests.support.tables import create_table
 
-pytestmark = pytest.mark.medium
+pytestmark = pytest.mark.slow
 
 ROWS = Table("rows", partition_key="pk")
 

@@ -102,7 +102,7 @@ def bank(clients):
     return bank
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize("functions", [1, 3])
 @pytest.mark.parametrize("form", ["withdraw", "withdraw_with_a_condition"])
 def test_concurrent_withdrawals_lose_no_updates(clients, bank, form, functions):
@@ -137,7 +137,7 @@ def test_retries_after_concurrent_changes_do_not_count_toward_max_attempts(bank,
     assert (bank.result.attempts, bank.result.dead_lettered) == (11, None)
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_message_is_dead_lettered_if_the_item_it_reads_changes_before_every_commit(bank):
     calls = (10 + 2) * MAX_CALLS  # ten deliveries are refunded
     deposits = [lambda balance=balance: bank.put(A, balance=balance) for balance in range(calls)]
@@ -145,7 +145,7 @@ def test_message_is_dead_lettered_if_the_item_it_reads_changes_before_every_comm
     assert (bank.result.attempts, bank.result.dead_lettered) == (calls, "CommitFailed")
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_an_ingest_that_loses_for_five_deliveries_is_not_dead_lettered(bank):
     deposits = list(range(5 * MAX_CALLS))
 

@@ -18,7 +18,7 @@ from tests.support.retry_libraries import retried
 from tests.support.sql_loads import Written, insert, session_of, url_with_empty_table, written
 from tests.support.worker_world import PATIENCE_SECONDS
 
-pytestmark = pytest.mark.medium
+pytestmark = pytest.mark.slow
 
 
 def test_a_handler_that_waits_for_a_row_lock_lets_its_holder_finish(database, monkeypatch):

@@ -13,7 +13,7 @@ from claim_check.sql import Connection
 from claim_check.testing import InMemoryOutbox, run
 from tests.support.sql_loads import session_of, url_with_empty_table
 
-pytestmark = [pytest.mark.medium, pytest.mark.filterwarnings("ignore:Couldn't determine the remaining time")]
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:Couldn't determine the remaining time")]
 
 ITEMS = Table("items", partition_key="id")
 TOTAL = {"id": "total"}

@@ -83,7 +83,7 @@ def test_a_row_is_read_as_it_was_written_whatever_its_state(case: Case, consumer
     assert case.reader.rows([row.key for row in rows]) == {row.key: row for row in rows}
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize("count", [0, 1, BATCH_KEYS, BATCH_KEYS + 1, 2 * BATCH_KEYS + 30])
 def test_the_inbox_reader_fetches_rows_for_any_number_of_keys(case: Case, consumer: str, count: int) -> None:
     rows = case.seed(consumer, ["COMPLETED"] * count)
@@ -153,7 +153,7 @@ def shard_of(row: InboxRow) -> str:
     return tables.inbox_open_shard(consumer=row.consumer, key=row.key)
 
 
-@pytest.mark.medium(keep_every=2)
+@pytest.mark.partly_slow(keep_every=2)
 def test_open_rows_reads_every_page(case: Case, consumer: str) -> None:
     """Each shard holds more than 1 MB."""
     rows = case.seed(consumer, ["FAILED"] * 150, last_message=LARGE)
@@ -171,7 +171,7 @@ def test_completed_rows_are_found_by_consumer_and_time(case: Case, consumer: str
     assert sorted(row.key for row in found) == sorted(row.key for row in rows[1:4])
 
 
-@pytest.mark.medium(keep_every=2)
+@pytest.mark.partly_slow(keep_every=2)
 def test_completed_rows_reads_every_page(case: Case, consumer: str) -> None:
     """The table holds more than 1 MB."""
     rows = case.seed(consumer, ["COMPLETED"] * 30, message=LARGE)
@@ -192,7 +192,7 @@ def test_postgres_lists_the_consumers_found_in_a_sample_of_rows(
 # --- Changed rows ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.medium(keep_every=2)
+@pytest.mark.partly_slow(keep_every=2)
 def test_changed_rows_are_found_by_time_and_tenant(case: Case, consumer: str) -> None:
     ours = case.seed(consumer, ["FAILED", "COMPLETED", "FAILED"], tenant_id=consumer)
     others = case.seed(consumer, ["COMPLETED"] * 2)

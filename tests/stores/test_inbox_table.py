@@ -154,7 +154,7 @@ def test_a_row_can_hold_a_message_copy_of_the_maximum_size(case: Case) -> None:
     assert isinstance(case.table.take(row_of(key=row.key), now=NOW, max_attempts=5), Taken)
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize("state", STATES)
 def test_the_table_grants_a_lease_exactly_when_the_reference_implementation_does(case: Case, state: InboxState) -> None:
     corners = list(itertools.product(LEASES, (0, 4, 5, 6), (True, False)))

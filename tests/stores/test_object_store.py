@@ -346,7 +346,7 @@ def test_reading_zero_bytes_or_past_the_end_returns_empty_bytes(case: Case) -> N
     body.close()
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_closing_a_body_early_does_not_break_later_reads(case: Case) -> None:
     case.put("k", bytes(1_000_000))
     for _ in range(3):

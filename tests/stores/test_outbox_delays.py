@@ -414,7 +414,7 @@ def test_a_burst_in_one_group_holds_up_neither_other_groups_nor_its_own_ordinary
 
 
 @in_stores("postgres")
-@pytest.mark.medium
+@pytest.mark.slow
 def test_two_relays_send_a_burst_once_and_in_order(fifo):
     fill_outbox(fifo.database, 1500, state="SCHEDULED", groups=30, destination=DESTINATION, due_in=-1)
     fifo.database.execute(b"UPDATE claim_check.outbox SET body = group_id || ' ' || extract(epoch FROM staged_at)")
@@ -430,7 +430,7 @@ def test_two_relays_send_a_burst_once_and_in_order(fifo):
 
 
 @in_stores("postgres")
-@pytest.mark.medium
+@pytest.mark.slow
 def test_a_burst_and_a_backlog_of_ordinary_events_share_the_relay(store):
     world = store(fifo=False)
     fill_outbox(world.database, 2000, state="SCHEDULED", destination=DESTINATION, due_in=-1)

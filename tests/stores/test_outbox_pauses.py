@@ -7,7 +7,7 @@ from tests.support.outbox_traffic import TIMEOUT, Traffic
 from tests.support.outbox_world import OutboxWorld
 from tests.support.sql_outbox_world import SqlWorld
 
-pytestmark = pytest.mark.medium
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(params=[False, True], ids=["standard", "fifo"])
@@ -15,7 +15,7 @@ def fifo(request):
     return request.param
 
 
-@pytest.fixture(params=["dynamodb", pytest.param("postgres", marks=[pytest.mark.integration, pytest.mark.slow])])
+@pytest.fixture(params=["dynamodb", pytest.param("postgres", marks=pytest.mark.integration)])
 def world(request, fifo):
     if request.param == "dynamodb":
         return OutboxWorld(fifo=fifo)

@@ -68,7 +68,7 @@ def test_each_row_is_checked_once_even_if_checked_rows_disappear_between_invocat
     assert sorted(finding.message_id for finding in world.findings) == sorted(deletions)
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_rows_that_keep_failing_are_each_checked_once(stores):
     inbox, outbox = stores
     world = ReconciliationFakes()
@@ -85,7 +85,7 @@ def test_rows_that_keep_failing_are_each_checked_once(stores):
     assert sorted(finding.message_id for finding in world.findings) == [row.message_id for row in rows]
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_rows_that_are_given_up_between_invocations_are_still_checked(stores):
     inbox, outbox = stores
     world = ReconciliationFakes()

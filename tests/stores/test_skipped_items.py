@@ -41,7 +41,7 @@ def batches_of(apply, url):
     return len(batches)
 
 
-@pytest.mark.medium(keep_every=8)
+@pytest.mark.partly_slow(keep_every=8)
 @pytest.mark.parametrize("seed", range(effort(600, sample=40)))
 def test_a_generated_program_loses_rows_only_to_an_error_that_never_reached_the_database(url, seed):
     program = program_of(seed)

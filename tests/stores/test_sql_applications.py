@@ -35,7 +35,7 @@ from tests.support.harness import Fakes
 from tests.support.outbox_world import event_of
 from tests.support.sql_outbox_world import SqlWorld
 
-pytestmark = [pytest.mark.medium, pytest.mark.integration]
+pytestmark = [pytest.mark.slow, pytest.mark.integration]
 
 UNUSUAL_TEXT = "12 € is 100% of :price, %(key)s and $1 \\ '"
 

@@ -86,7 +86,7 @@ WRITES = {
 }
 
 
-@pytest.mark.medium(keep_every=5)
+@pytest.mark.partly_slow(keep_every=5)
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("after_an_error", [False, True])
 @pytest.mark.parametrize("as_text", [False, True])

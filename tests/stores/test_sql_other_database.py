@@ -22,7 +22,7 @@ from claim_check_ops.local.postgres import EmbeddedPostgres
 from tests.support.busy_pool import busy_pool
 from tests.support.outbox_world import OutboxWorld, event_of
 
-pytestmark = [pytest.mark.medium, pytest.mark.integration]
+pytestmark = [pytest.mark.slow, pytest.mark.integration]
 
 
 def create(server, name):

@@ -93,7 +93,7 @@ def start_late(message, tx):
 HANDLERS = [load("handlers/load_csv.py").handle, insert_each, copy, delete_first, check_then_load, start_late]
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize("rows", [3, 400, LARGE])
 @pytest.mark.parametrize("handler", HANDLERS)
 def test_every_row_is_committed_at_any_payload_size(world, database, handler, rows):

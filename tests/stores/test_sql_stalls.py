@@ -18,7 +18,7 @@ from tests.support.outage_check import expect_outage
 from tests.support.sql_loads import url_with_empty_table
 from tests.support.worker_world import PATIENCE_SECONDS, Gate, make_worker, wait_for
 
-pytestmark = [pytest.mark.integration, pytest.mark.medium, pytest.mark.usefixtures("patient_worker")]
+pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.usefixtures("patient_worker")]
 
 LOCK = "UPDATE account SET balance = balance + 1"
 ACTIVITY = b"SELECT state_change FROM pg_stat_activity WHERE pid = %s AND state LIKE 'idle in transaction%%'"

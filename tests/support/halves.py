@@ -1,7 +1,6 @@
 """Divides the tests between `make test` and `make test-slow`: the second runs those with the marker ``slow``.
 
-The marker ``medium`` implies ``slow``, but `.ci/run` still repeats such a test on Lambda's Python. With
-``medium(keep_every=4)``, the first case of each test and every fourth after it stay in `make test`.
+With ``partly_slow(keep_every=4)``, the first case of each test and every fourth after it stay in `make test`.
 """
 
 import re
@@ -16,7 +15,7 @@ SLOW_FOLDERS = ("docs", "guarantees", "integration")
 _SLOW_PREFIXES = tuple(f"tests/{folder}/" for folder in SLOW_FOLDERS)
 _FIRST_HALF = "not slow"
 _WITHOUT_SLOW_TESTS = (_FIRST_HALF, "not slow and not integration")
-_MARK_OF_A_SLOW_FILE = re.compile(r"^pytestmark = .*\bpytest\.mark\.(slow|medium)(?![\w(])", re.MULTILINE)
+_MARK_OF_A_SLOW_FILE = re.compile(r"^pytestmark = .*\bpytest\.mark\.slow\b", re.MULTILINE)
 
 
 def selects_only_quick_tests(config: pytest.Config) -> bool:
@@ -45,15 +44,13 @@ class Halves:
             item.add_marker(pytest.mark.slow)
 
     def _is_left_out_of_sample(self, item: pytest.Item) -> bool:
-        medium = item.get_closest_marker("medium")
-        if medium is None:
+        sample = item.get_closest_marker("partly_slow")
+        if sample is None:
             return False
-        if not medium.kwargs:
-            return True
         test = item.nodeid.partition("[")[0]
         earlier_cases = self._cases[test]
         self._cases[test] += 1
-        return earlier_cases % medium.kwargs["keep_every"] != 0
+        return earlier_cases % sample.kwargs["keep_every"] != 0
 
     def pytest_unconfigure(self, config: pytest.Config) -> None:
         """This is the only hook that runs after pytest's own summary."""

@@ -12,7 +12,7 @@ from claim_check_cdk import InvalidSettingsError, MessageQueue
 from claim_check_cdk.rules.context import _context_problem
 from tests.support.templates import PROJECT, errors_of, flags, new_stack
 
-pytestmark = pytest.mark.medium(keep_every=3)
+pytestmark = pytest.mark.partly_slow(keep_every=3)
 
 
 def errors_with(context):

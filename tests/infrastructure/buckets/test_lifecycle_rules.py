@@ -85,7 +85,7 @@ def rule_for_dropped_files(stack):
     )
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize(
     "build",
     [
@@ -147,7 +147,7 @@ def moved_and_expired(stack):
     return (*moves, rules[0]["ExpirationInDays"])
 
 
-@pytest.mark.medium(keep_every=3)
+@pytest.mark.partly_slow(keep_every=3)
 @pytest.mark.parametrize(
     "arguments, expected",
     [
@@ -225,7 +225,7 @@ def with_overridden_expiry(_stack, first):
     first.bucket.bucket.node.default_child.add_property_override("LifecycleConfiguration.Rules.0.ExpirationInDays", 99)
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize(
     "extend, expected",
     [

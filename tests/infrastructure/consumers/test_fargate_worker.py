@@ -92,7 +92,7 @@ def test_timeout_sets_the_workers_time_limit_and_raises_the_age_alarm_threshold(
     assert f"(age >= {12 * 3600}) + (oldest >= {18 * 3600})" in str(long.find_resources("AWS::CloudWatch::Alarm"))
 
 
-@pytest.mark.medium(keep_every=8)
+@pytest.mark.partly_slow(keep_every=8)
 @pytest.mark.parametrize(
     "pipeline, task, storage_gib, temp_gib, memory_mib, records",
     [
@@ -126,7 +126,7 @@ def test_max_payload_above_the_tasks_storage_causes_a_warning(plain):
     Annotations.from_stack(plain).has_no_warning("*", Match.string_like_regexp("temporary files"))
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize(
     "pipeline, task, worker, says",
     [

@@ -391,7 +391,7 @@ def test_keep_completed_ignores_a_foreign_reader_outside_the_reconcilers_prefix(
     assert findings_with_foreign_reader("payloads/a/", prefix="payloads/b/") == []
 
 
-@pytest.mark.medium(keep_every=2)
+@pytest.mark.partly_slow(keep_every=2)
 @pytest.mark.parametrize("prefix, count", [("payloads/", 1), ("exports/", 0)])
 def test_keep_completed_fails_for_a_reader_through_an_extended_client_bucket(prefix, count):
     stack = unbundled_stack()

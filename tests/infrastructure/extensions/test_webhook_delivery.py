@@ -92,7 +92,7 @@ def test_unsupported_pipeline_options_are_accepted_if_set_to_none_false_or_zero(
     assert not WebhookDelivery(make_stack(), "Webhooks", **neutral).pipeline.queue.queue.fifo
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize(
     "seconds, expected",
     [

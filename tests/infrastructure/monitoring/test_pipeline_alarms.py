@@ -262,7 +262,7 @@ def test_cdk_nag_finds_nothing(sample: Sample) -> None:
     assert sample.findings == []
 
 
-@pytest.mark.medium(keep_every=2)
+@pytest.mark.partly_slow(keep_every=2)
 @pytest.mark.parametrize("days, fails", [(2, False), (3, True)])
 def test_a_max_age_that_puts_queue_age_beyond_the_retention_fails(days: int, fails: bool) -> None:
     stack = new_stack()
@@ -272,7 +272,7 @@ def test_a_max_age_that_puts_queue_age_beyond_the_retention_fails(days: int, fai
     assert len(errors_of(stack, "message-retention")) == (2 if fails else 0)
 
 
-@pytest.mark.medium(keep_every=3)
+@pytest.mark.partly_slow(keep_every=3)
 @pytest.mark.parametrize("limits, count", [({"default": 345_600}, 1), ({"max_value": 345_600}, 1), ({}, 0)])
 def test_a_retention_parameter_that_ends_before_queue_age_fails(limits: dict[str, int], count: int) -> None:
     stack = new_stack()

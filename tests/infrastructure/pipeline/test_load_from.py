@@ -123,7 +123,7 @@ def test_the_consumer_can_decrypt_with_the_buckets_key():
     assert decrypt["Action"] == "kms:Decrypt"
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize("loads_first", [True, False])
 @pytest.mark.parametrize("consumer", ["add_consumer", "grant_worker", "add_worker"])
 def test_load_from_works_before_or_after_the_consumer_is_added(consumer, loads_first):
@@ -402,7 +402,7 @@ def test_a_bucket_that_expires_files_early_or_logs_to_itself_fails_synthesis(opt
         Template.from_stack(stack)
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize(
     "of_pipeline, changed, argument",
     [

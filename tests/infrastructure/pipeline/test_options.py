@@ -52,7 +52,7 @@ def test_webhooks_send_small_payloads_inline():
 VARIABLE = "CLAIM_CHECK_COMPRESSION"
 
 
-@pytest.mark.medium(keep_every=2)
+@pytest.mark.partly_slow(keep_every=2)
 @pytest.mark.parametrize("compression", ["gzip", None])
 def test_the_compression_variable_is_set_only_if_compression_is_on(compression):
     stack = make_stack()
@@ -67,13 +67,13 @@ def test_the_compression_variable_is_set_only_if_compression_is_on(compression):
     assert ("compression" in json.dumps(stack.resolve(dict(outbox.stage_environment())))) == bool(compression)
 
 
-@pytest.mark.medium(keep_every=2)
+@pytest.mark.partly_slow(keep_every=2)
 def test_webhook_delivery_passes_compression_to_its_pipeline():
     webhooks = WebhookDelivery(make_stack(), "Webhooks", compression="gzip")
     assert webhooks.pipeline.producer_environment()[VARIABLE] == "gzip"
 
 
-@pytest.mark.medium(keep_every=2)
+@pytest.mark.partly_slow(keep_every=2)
 def test_an_unknown_compression_is_rejected():
     with pytest.raises(InvalidSettingsError, match=r"(?s)compression.*gzip"):
         ClaimCheckPipeline(make_stack(), "Pipeline", compression="zstd")

@@ -9,7 +9,7 @@ from claim_check_cdk import ClaimCheckPipeline, ForeignMessages, InvalidSettings
 from tests.support.pages import EXAMPLES
 from tests.support.templates import make_stack, resources, statements
 
-pytestmark = pytest.mark.medium(keep_every=3)
+pytestmark = pytest.mark.partly_slow(keep_every=3)
 
 HANDLER = {"handler": "exports.handler:handle", "handler_package": EXAMPLES / "other_producers" / "exports"}
 

@@ -20,7 +20,7 @@ from claim_check.testing import InMemoryObjects
 from tests.support.pages import EXAMPLES
 from tests.support.publisher_shell import FILE, INLINE, PROFILES, VARIABLES, accept, key_of, publisher_shell
 
-pytestmark = pytest.mark.medium(keep_every=7)
+pytestmark = pytest.mark.partly_slow(keep_every=7)
 
 USES = {
     "Producer.from_stack": lambda **options: Producer.from_stack("Billing", **options).publish(FILE),
@@ -188,7 +188,7 @@ def test_an_earlier_boto3_client_does_not_outweigh_the_current_variables(aws, mo
     assert accounts_of(aws, use) == {("THIRD", "eu-west-1")}
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_finding_a_stack_does_not_import_boto3():
     program = """
 import sys, claim_check

@@ -26,7 +26,7 @@ from tests.support.forks import FORKS_WITH_THREADS, PATIENCE_SECONDS, in_child
 from tests.support.harness import Fakes, settings
 from tests.support.scripted_aws import scripted_aws
 
-pytestmark = [FORKS_WITH_THREADS, pytest.mark.medium(keep_every=7)]
+pytestmark = [FORKS_WITH_THREADS, pytest.mark.partly_slow(keep_every=7)]
 
 ACCEPTED = b'{"Successful": [{"Id": "0", "MessageId": "m"}]}'
 
@@ -105,7 +105,7 @@ CALLS = {
 }
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", CALLS)
 def test_each_process_opens_and_reuses_its_own_connection(aws, monkeypatch, kind):
     call = CALLS[kind](monkeypatch)

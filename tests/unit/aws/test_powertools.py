@@ -157,7 +157,7 @@ def test_importing_the_library_imports_neither_boto3_nor_powertools() -> None:
     assert not modules & {"boto3", "botocore", "aws_lambda_powertools", "urllib3", "aws_cdk"}
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_the_adapters_import_no_pydantic_or_requests() -> None:
     modules = imported_by(
         "import claim_check.aws.powertools as p, claim_check.aws.session, claim_check.aws.s3\n"
@@ -166,7 +166,7 @@ def test_the_adapters_import_no_pydantic_or_requests() -> None:
     assert not modules & {"pydantic", "requests", "msgspec"}
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_tracing_is_not_imported_unless_opentelemetry_is_in_use() -> None:
     modules = imported_by(
         "import claim_check.aws.sqs, claim_check.publish.producer\n"
@@ -177,7 +177,7 @@ def test_tracing_is_not_imported_unless_opentelemetry_is_in_use() -> None:
     assert not modules & {"opentelemetry", "claim_check.telemetry.tracing"}
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_threads_share_one_session_and_one_client_per_service() -> None:
     script = """
 import botocore.session, os, threading

@@ -23,7 +23,7 @@ from claim_check.spec.limits import KIB, MIB
 from claim_check.testing import InMemoryObjects
 from tests.support.forks import FORKS_WITH_THREADS, in_child
 
-pytestmark = pytest.mark.medium(keep_every=7)
+pytestmark = pytest.mark.partly_slow(keep_every=7)
 
 CONTENT = random.Random(1).randbytes(2 * MIB + 5)
 

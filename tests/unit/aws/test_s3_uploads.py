@@ -117,7 +117,7 @@ def test_a_presigned_upload_url_has_a_valid_signature() -> None:
     assert accepted(put.url, put.headers)
 
 
-@pytest.mark.medium(keep_every=6)
+@pytest.mark.partly_slow(keep_every=6)
 @pytest.mark.parametrize("name", sorted(PINNED - {"host"}))
 @pytest.mark.parametrize("value", ["", "1", "something else"])
 def test_changing_or_omitting_a_header_invalidates_the_signature(name: str, value: str) -> None:

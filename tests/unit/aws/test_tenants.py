@@ -22,7 +22,7 @@ from claim_check.aws.tenants import tenant_objects
 from claim_check.errors import AccessDenied, Unavailable
 from claim_check.settings import DropLocation, ForeignMessages
 
-pytestmark = pytest.mark.medium(keep_every=7)
+pytestmark = pytest.mark.partly_slow(keep_every=7)
 
 ROLE = "arn:aws-cn:iam::111122223333:role/payloads"
 ASSUMED = """<AssumeRoleResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleResult><Credentials>
@@ -125,7 +125,7 @@ def test_an_sts_failure_is_reported_as_coming_from_sts(operation, code, status, 
     assert services.read == [("t-1", "tenant-t-1")]
 
 
-@pytest.mark.medium(keep_every=1)
+@pytest.mark.partly_slow(keep_every=1)
 @pytest.mark.parametrize(
     "sources, allowed",
     [
@@ -214,7 +214,7 @@ def ignore_the_event(_, services):
     services.clients.s3.meta.events.unregister("before-sign.s3", unique_id="claim-check-tenant")
 
 
-@pytest.mark.medium(keep_every=1)
+@pytest.mark.partly_slow(keep_every=1)
 @pytest.mark.parametrize("change_botocore", [ignore_the_credentials, ignore_the_event])
 def test_a_request_that_botocore_signs_with_other_credentials_is_not_sent(monkeypatch, change_botocore):
     services = Services()

@@ -9,7 +9,7 @@ from claim_check.errors import Unavailable
 from claim_check.messages.delivery import OutgoingMessage, queue_name
 from tests.support.archive_world import AFTER, DAY, REMAINING, ArchiveWorld
 
-pytestmark = pytest.mark.medium(keep_every=7)
+pytestmark = pytest.mark.partly_slow(keep_every=7)
 
 RETENTION = 14 * DAY
 

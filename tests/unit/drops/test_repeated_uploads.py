@@ -21,7 +21,7 @@ from tests.support.outage_check import expect_outage
 from tests.support.partner_world import KEY, PartnerWorld
 from tests.support.replacements import BAD, BROKEN, CORRECTED, Row, csv_file, load, save
 
-pytestmark = pytest.mark.medium(keep_every=7)
+pytestmark = pytest.mark.partly_slow(keep_every=7)
 
 COMMITTED = dict.fromkeys(range(1, BAD), 1)
 

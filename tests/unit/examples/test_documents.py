@@ -68,7 +68,7 @@ def test_the_total_of_an_order_is_exact():
     assert row["total"] == Decimal("2.9")
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_a_10_mb_order_is_processed_with_default_settings(tmp_path):
     total = write_order(tmp_path / "order.json")
     (row,) = run(documents.handle, tmp_path / "order.json", event_type=documents.ORDER_UPLOADED).rows("documents")

@@ -118,7 +118,7 @@ def test_indexing_an_empty_text_writes_one_row_with_an_empty_word_list():
     assert [row["words"] for row in run(index, b"").rows("evidence")] == [[]]
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["w", "\U00020000" * 200], ids=["short", "four bytes for each letter"])
 def test_every_word_is_indexed_when_a_document_is_near_the_character_limit(start):
     words = [f"{start}{number:06d}" for number in range(MAX_CHARACTERS // (len(start) + 7))]
@@ -131,7 +131,7 @@ def test_a_text_with_too_many_words_is_dead_lettered(separator):
     assert (result.attempts, result.dead_lettered, result.writes) == (1, "TooManyWords", [])
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_a_long_text_is_not_held_in_memory():
     peaks = []
 

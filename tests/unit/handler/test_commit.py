@@ -103,7 +103,7 @@ def losing_for(world, seconds, error=ItemChanged):
     return handle
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("one_message", [True, False])
 @pytest.mark.parametrize("fifo, dead_letter", [(False, True), (True, True), (True, False)])
 def test_a_message_outlasts_fifteen_minutes_of_rivals_even_after_a_day_in_a_backlog(one_message, fifo, dead_letter):
@@ -141,7 +141,7 @@ def test_a_handler_that_never_wins_is_dead_lettered_within_an_hour(jitter, retry
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.COMMIT_FAILED)]
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_a_fifo_batch_that_never_wins_does_not_use_up_its_last_messages_receives():
     world = Fakes(fifo=True)
     sent = [world.send() for _ in range(10)]

@@ -169,7 +169,7 @@ def test_lambda_handler_reports_missing_settings_on_invocation_rather_than_on_im
         handler({"Records": []}, None)  # type: ignore[arg-type]
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_lambda_handler_imports_the_same_modules_as_the_built_in_entry_point() -> None:
     def loaded(program: str, **variables: str) -> set[str]:
         command = [sys.executable, "-c", f"import sys, claim_check.handlers; {program}; print(*sys.modules)"]

@@ -366,7 +366,7 @@ def test_sends_to_topics_and_event_buses_run_in_parallel(service: str) -> None:
     assert len(world.queue.messages(arn)) == 40
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
 def test_a_crash_at_any_call_loses_nothing_and_keeps_each_group_in_order(fifo, when) -> None:

@@ -250,7 +250,7 @@ def test_counting_failed_rows_leaves_time_for_the_metrics(slow_world):
     assert "out of time" in slow_world.telemetry.lines[-1].event
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("place", [0, 280, 499])
 def test_a_due_row_is_sent_however_many_other_rows_are_waiting(slow_world, place):
     waiting = list(slow_world.table.open_rows("PENDING"))

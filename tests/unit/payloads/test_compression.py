@@ -47,7 +47,7 @@ from tests.support.pages import DOCS
 from tests.support.upload_world import UploadWorld, declaration
 from tests.support.webhook_world import Deliveries
 
-pytestmark = pytest.mark.medium(keep_every=5)
+pytestmark = pytest.mark.partly_slow(keep_every=5)
 
 ROWS = [{"id": number, "name": f"customer {number}", "city": "Zürich"} for number in range(30_000)]
 CONTENT = json.dumps(ROWS, ensure_ascii=False).encode()
@@ -156,7 +156,7 @@ def test_progress_is_reported_in_uncompressed_bytes():
     assert reports[-1] == ("upload", len(CONTENT), len(CONTENT))
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_memory_use_does_not_depend_on_the_payload_size(tmp_path):
     path = tmp_path / "large"
     path.write_bytes(os.urandom(8 * MIB).hex().encode())

@@ -19,7 +19,7 @@ from claim_check.spec.limits import KIB, MIB
 from claim_check.testing import InMemoryObjects
 from tests.support.compressors import compressing_with_zlib
 
-pytestmark = pytest.mark.medium(keep_every=5)
+pytestmark = pytest.mark.partly_slow(keep_every=5)
 
 CONTENT = b"".join(b"%d,tea\n" % number for number in range(100))
 GZIP = gzip.compress(CONTENT, mtime=0)

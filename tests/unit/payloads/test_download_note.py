@@ -22,7 +22,7 @@ from tests.support.worker_world import PATIENCE_SECONDS
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork:DeprecationWarning"),
-    pytest.mark.medium(keep_every=12),
+    pytest.mark.partly_slow(keep_every=12),
 ]
 
 FORK = get_context("fork")

@@ -26,7 +26,7 @@ from tests.support.batches import results_of
 from tests.support.effort import effort
 from tests.support.payload_sources import Sources
 
-pytestmark = pytest.mark.medium(keep_every=11)
+pytestmark = pytest.mark.partly_slow(keep_every=11)
 
 FILES = ["path", "file", "buffer", "slow_file", "gzip_file"]
 DOWNLOADS = ["download", "buffered_download", "s3_body", "gzip_s3_body"]

@@ -28,7 +28,7 @@ from claim_check.testing import run, run_ingest
 from tests.support.harness import BUCKET
 from tests.support.json_documents import orders_json
 
-pytestmark = pytest.mark.medium(keep_every=4)
+pytestmark = pytest.mark.partly_slow(keep_every=4)
 
 
 class Line(BaseModel):
@@ -182,7 +182,7 @@ def test_a_payload_too_large_for_memory_is_rejected_before_it_is_downloaded(worl
     assert world.calls("read") == []
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("one_message", [False, True])
 def test_the_memory_size_suggested_for_large_json_is_exactly_enough(one_message):
     def read(message):

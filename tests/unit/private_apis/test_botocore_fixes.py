@@ -37,7 +37,7 @@ def aws():
         yield server
 
 
-@pytest.mark.medium(keep_every=11)
+@pytest.mark.partly_slow(keep_every=11)
 @pytest.mark.parametrize("service", CALLS)
 @pytest.mark.parametrize("body", [PAGE, WELL_FORMED_PAGE, b"Blocked", b"\xff\xfe", b'{"Messages": [', b"[1]"])
 @pytest.mark.parametrize("status", [200, 403, 502])

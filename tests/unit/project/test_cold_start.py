@@ -9,7 +9,7 @@ import pytest
 from benchmarks.stand import Stand
 from claim_check.settings import ConsumerSettings, ProducerSettings
 
-pytestmark = pytest.mark.medium
+pytestmark = pytest.mark.slow
 
 HEAVY = {"boto3", "msgspec", "opentelemetry", "pydantic", "requests", "s3transfer"}
 VARIABLES = ProducerSettings.to_environment(before_send_seconds=1) | ConsumerSettings.to_environment(

@@ -36,14 +36,14 @@ def check_tools(folder, minor):
     return subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("minor", [OLDEST, NEWEST])
 def test_a_supported_python_is_accepted(tmp_path, minor):
     done = check_tools(tmp_path, minor)
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("python, found", [("missing", "not installed"), ("broken", "no library")])
 def test_a_missing_python_is_told_apart_from_a_broken_one(tmp_path, python, found):
     (tmp_path / "broken").write_text("#!/bin/sh\necho no library >&2\nexit 1\n")
@@ -55,7 +55,7 @@ def test_a_missing_python_is_told_apart_from_a_broken_one(tmp_path, python, foun
     assert f"'{python}' is {found}." in done.stderr
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("minor", [OLDEST - 1, NEWEST + 1])
 def test_another_python_is_rejected_with_the_range_and_the_fix(tmp_path, minor):
     done = check_tools(tmp_path, minor)

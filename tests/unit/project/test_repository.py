@@ -138,7 +138,7 @@ def test_the_lambda_lock_file_has_only_what_the_runtime_lacks() -> None:
 # ``help()`` prints default arguments, so none may hold the environment with its secrets.
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_no_function_has_os_environ_as_a_default_argument():
     files = [file for root in ("lambda_src", "constructs", "ops") for file in (PROJECT / root).rglob("*.py")]
     defaults = [
@@ -152,7 +152,7 @@ def test_no_function_has_os_environ_as_a_default_argument():
     assert defaults == []
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_help_shows_no_secret(monkeypatch):
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "not-for-help")
     assert "not-for-help" not in pydoc.render_doc(claim_check.Producer) + pydoc.render_doc(claim_check.EventStates)

@@ -11,7 +11,7 @@ import pytest
 from claim_check.payloads.thread_pool import ThreadPool
 from tests.support.publisher_shell import VARIABLES, publisher_shell
 
-pytestmark = pytest.mark.medium
+pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import atexit, threading

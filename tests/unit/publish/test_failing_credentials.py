@@ -12,7 +12,7 @@ from claim_check.testing import InMemoryObjects
 from tests.support.batches import results_of
 from tests.support.publisher_shell import FILE, INLINE, PROFILES, VARIABLES, publisher_shell
 
-pytestmark = pytest.mark.medium(keep_every=4)
+pytestmark = pytest.mark.partly_slow(keep_every=4)
 
 ROLE = "role_arn = arn:aws:iam::444455556666:role/Publisher"
 NOT_RENEWED = "the source of the AWS credentials|credentials of this process could not be renewed"

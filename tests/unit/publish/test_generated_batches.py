@@ -37,7 +37,7 @@ def event(number, payload=b"x", **fields):
     return Event("Filed", tenant_id="t-1", message_id=number, payload=payload, **fields)
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("wrap", [bytes, io.BytesIO, lambda content: io.BufferedReader(io.BytesIO(content))])
 @pytest.mark.parametrize("case", ["standard", "fifo", "denied"])
 def test_memory_does_not_grow_with_the_batch(monkeypatch, case, wrap):
@@ -57,7 +57,7 @@ def test_memory_does_not_grow_with_the_batch(monkeypatch, case, wrap):
     assert peak < 6 * MIB  # the payloads have 25 MiB
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_the_results_of_a_generator_do_not_keep_its_inline_payloads(monkeypatch):
     monkeypatch.setattr(windows, "WINDOW_BYTES", MIB)
     queue = SimpleNamespace(send_batch=lambda _, messages: [SendResult(sqs_message_id="m")] * len(messages))

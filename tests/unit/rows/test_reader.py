@@ -126,12 +126,12 @@ def peak_of(action, content):
             tracemalloc.stop()
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_rows_are_not_held_in_memory():
     assert peak_of(lambda stream: sum(1 for _ in stream.rows()), LARGE + LARGE[8:] * 5) < 2 * MIB
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize(
     "piece", [b"x", b"a,", b'"' + b"a" * 99 + b'\n",', b'{"a":'], ids=["cell", "line", "row", "JSON"]
 )

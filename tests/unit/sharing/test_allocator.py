@@ -16,7 +16,7 @@ from claim_check.spec.limits import MIB
 
 pytestmark = [
     pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's allocator is tuned"),
-    pytest.mark.medium,
+    pytest.mark.slow,
 ]
 
 TEN_THREADS = """

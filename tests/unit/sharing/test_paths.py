@@ -27,7 +27,7 @@ from tests.support.protocol_handlers import tampered
 from tests.support.shared_paths import count_waiters, send_distinct, wait_for_waiters, waiters
 from tests.support.worker_world import make_worker, wait_for
 
-pytestmark = pytest.mark.medium(keep_every=3)
+pytestmark = pytest.mark.partly_slow(keep_every=3)
 
 LONGEST_WAIT = "claim_check.sharing.permits._MAX_WAIT_SECONDS"
 

@@ -171,7 +171,7 @@ def deliver_together(world, handler, count, *, content=LARGE, **budget):
     assert permits._held == permits._waiting == {}
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["read", "text", "json", "stream", "seek", "download"])
 def test_ten_large_payloads_that_exceed_the_budget_together_are_all_processed(world, way, tmp_path, monkeypatch):
     usage = shutil.disk_usage(tmp_path)._replace(free=3 * MIB)
@@ -194,7 +194,7 @@ def test_ten_large_payloads_that_exceed_the_budget_together_are_all_processed(wo
     assert len(world.calls("open")) == 19, "a stream that cannot resume gives up its connection to wait"
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "read, content",
     [

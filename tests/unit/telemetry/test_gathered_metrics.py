@@ -41,7 +41,7 @@ child.join()
 """
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "script, variables, lines",
     [

@@ -70,7 +70,7 @@ def pauses(deliveries):
     return [later - earlier for earlier, later in pairwise(times)]
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("concurrent", [1, 10])
 @pytest.mark.parametrize(
     "retry_after, expected", [(None, [1, 2, 4, 8, 16, 30, 30]), (5, [5, 10, 20, 30, 30]), (600, [30, 30, 30])]
@@ -146,7 +146,7 @@ def accepted(deliveries):
     return Counter(headers["webhook-id"] for moment, *_, headers in requests if moment >= deliveries.recovery)
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize("answer", [Answer("503", 503), Answer("429", 429), Answer(TIMEOUT)], ids=lambda one: one.text)
 def test_an_endpoint_that_was_down_for_an_hour_gets_all_its_events(monkeypatch, answer):
     deliveries = outage(monkeypatch, events=10, hours=1, answer=answer)
@@ -154,7 +154,6 @@ def test_an_endpoint_that_was_down_for_an_hour_gets_all_its_events(monkeypatch, 
     assert list(accepted(deliveries).values()) == [1] * 10
 
 
-@pytest.mark.medium
 @pytest.mark.slow
 def test_a_long_outage_does_not_use_up_the_queues_receive_count(monkeypatch):
     hours = effort(24, sample=3)

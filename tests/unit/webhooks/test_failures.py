@@ -55,7 +55,7 @@ def fail_once(monkeypatch, owner, name, error):
     monkeypatch.setattr(owner, name, fail)
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "failure, longest_wait", [(FAILED, 1), (Answer(TIMEOUT), 2 * OPEN_SECONDS), (Answer("429", 429), 2 * OPEN_SECONDS)]
 )
@@ -79,7 +79,7 @@ def test_a_good_event_among_fifty_failing_ones_is_sent_at_once(deliveries):
     assert "good" in sent(deliveries)
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_retries_of_a_new_event_are_not_starved_by_fifty_repeatedly_failing_events(deliveries):
     deliveries.answers = lambda _: FAILED
     for _ in range(50):

@@ -162,7 +162,7 @@ def outcomes_in(place, handler, group=None):
     return [Seen(calls[name], values.get(name), dead_letters.get(name)) for name in IDS]
 
 
-@pytest.mark.medium(keep_every=5)
+@pytest.mark.partly_slow(keep_every=5)
 @pytest.mark.parametrize("group", [None, "one-group"], ids=["standard", "fifo"])
 @pytest.mark.parametrize("case", CASES)
 def test_a_handler_has_the_same_right_outcome_wherever_it_runs(case, group):

@@ -85,7 +85,7 @@ def test_a_fixed_delay_per_batch_does_not_keep_the_batch_size_small():
     assert max(sizes_of(500, apply, world=world)) in {97, 98}
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_large_items_make_small_batches():
     sizes = []
     items = ["a"] * 111 + ["b" * 100_000] * 500
@@ -519,7 +519,7 @@ def test_a_batch_that_outlasts_the_invocation_is_reported_and_retried_smaller():
 # --- Errors -----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.medium(keep_every=5)
+@pytest.mark.partly_slow(keep_every=5)
 @pytest.mark.parametrize("size", [None, 1, 64])
 @pytest.mark.parametrize("bad", [1, 2, 150, 300])
 def test_a_load_stops_exactly_before_a_bad_item_and_a_redrive_resumes_it(bad, size):

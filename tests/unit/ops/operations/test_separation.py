@@ -22,7 +22,7 @@ def reached_from(module):
     return {name for name in reached if within(name, "claim_check_ops")}
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_no_operation_imports_a_front_ends_library_even_indirectly():
     assert len(OPERATIONS) > 30
     users = {

@@ -14,7 +14,7 @@ from claim_check_cdk.functions import sizing
 from claim_check_ops.cli import app
 from claim_check_ops.plan import assumptions
 
-pytestmark = pytest.mark.medium(keep_every=3)
+pytestmark = pytest.mark.partly_slow(keep_every=3)
 
 
 def planned(options: str) -> dict[str, Any]:

@@ -20,7 +20,7 @@ from tests.support.scripted_aws import scripted_aws
 from tests.support.status_world import VARIABLES
 from tests.unit.ops.shell.test_aws_session import empty_account, every_command
 
-pytestmark = pytest.mark.medium
+pytestmark = pytest.mark.slow
 
 CONFIG = """
 [profile work]

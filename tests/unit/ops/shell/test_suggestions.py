@@ -84,7 +84,7 @@ def faults_in(node):
             yield from faults_in(child)
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_no_suggestion_is_built_by_hand_or_names_an_unknown_option():
     faults = {file: faults_in(ast.parse(file.read_text())) for file in FOLDER.rglob("*.py")}
     faults |= {page: faults_in_text(page.read_text()) for page in FOLDER.rglob("*.html")}
@@ -134,7 +134,7 @@ def during(line, build):
     return cli.main(shlex.split(line), standalone_mode=False)
 
 
-@pytest.mark.medium(keep_every=4)
+@pytest.mark.partly_slow(keep_every=4)
 @pytest.mark.parametrize(
     "line, command, options, added",
     [

@@ -117,7 +117,7 @@ def test_the_projects_tests_ignore_bundled_packages_and_survive_a_chdir(project,
     assert subprocess.call([sys.executable, "-m", "pytest"], cwd=tmp_path, env=variables) == 0
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_cdk_watch_observes_sources_and_ignores_build_output(project):
     """Asks the CDK CLI. An app that fails ends its first deployment at once."""
     written = [".build/lambda/1/invoices/handler.py", "cdk.out/asset.1/a.py", "invoices/__pycache__/a.pyc", "watch.log"]

@@ -14,7 +14,7 @@ from tests.support.dlq_command import Command
 from tests.support.dlq_world import DAY, DlqWorld
 from tests.support.harness import TENANT
 
-pytestmark = pytest.mark.medium(keep_every=3)
+pytestmark = pytest.mark.partly_slow(keep_every=3)
 
 DELETE = ("delete", "--reason", "HandlerFailed")
 REDRIVE = ("redrive", "--no-canary", "--settle", "0s", "--rate", "1000")

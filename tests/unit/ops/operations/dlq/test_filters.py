@@ -103,7 +103,7 @@ def fill_queue(world, options):
     return options.format(cause=cause, sqs_id=ids["error"]), {ids[name] for name in FILTERS[options].split()}
 
 
-@pytest.mark.medium(keep_every=7)
+@pytest.mark.partly_slow(keep_every=7)
 @pytest.mark.parametrize("words, options", CASES)
 def test_a_filter_selects_the_same_messages_in_every_command(world, command, words, options):
     options, expected = fill_queue(world, options)
@@ -134,7 +134,7 @@ def test_the_table_has_every_filter():
 # --- Ages -----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.medium(keep_every=5)
+@pytest.mark.partly_slow(keep_every=5)
 @pytest.mark.parametrize("words", [*COMMANDS, "redrive --limit 9"])
 @pytest.mark.parametrize(
     "options, expected", [("--since 1h", "new"), ("--older-than 1h", "old"), ("--since 1h --id new", "new")]

@@ -158,7 +158,7 @@ def test_erase_does_what_its_preview_counted_and_reports_what_it_leaves(world, i
     assert counts[0] == counts[1] > 0
 
 
-@pytest.mark.medium(keep_every=7)
+@pytest.mark.partly_slow(keep_every=7)
 @pytest.mark.parametrize("fifo", [False, True])
 @pytest.mark.parametrize("condition", CONDITIONS)
 @pytest.mark.parametrize("name, kept", [("redrive", {"malformed", OTHER}), ("delete", {OTHER})])

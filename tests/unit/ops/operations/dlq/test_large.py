@@ -16,7 +16,7 @@ from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld
 from tests.support.in_flight import limit_in_flight
 
-pytestmark = pytest.mark.medium
+pytestmark = pytest.mark.slow
 
 LIMIT = "120,000 messages in flight"
 

@@ -14,7 +14,7 @@ from tests.support.partner_world import KEY, PartnerWorld
 from tests.support.replacements import BAD, BROKEN, CORRECTED, Row, csv_file, save
 from tests.support.runbook import section
 
-pytestmark = pytest.mark.medium(keep_every=7)
+pytestmark = pytest.mark.partly_slow(keep_every=7)
 
 COMMITTED = dict.fromkeys(range(1, BAD), 1)
 

@@ -437,7 +437,7 @@ def test_a_second_redrive_completes_every_message_after_the_first_redrive_stops_
     assert world.dead_ids() == []
 
 
-@pytest.mark.medium(keep_every=5)
+@pytest.mark.partly_slow(keep_every=5)
 @pytest.mark.parametrize("most, left", [(1, 24), (7, 18), (10, 15), (25, 0), (99, 0)])
 def test_a_limited_redrive_leaves_the_other_messages_for_the_next_run(most: int, left: int) -> None:
     """The rest stays as it is, and is sent by the next call."""
@@ -473,7 +473,7 @@ def sends(world: DlqWorld, sizes: list[int]) -> list[tuple[float, int, int]]:
     return made
 
 
-@pytest.mark.medium
+@pytest.mark.slow
 def test_the_first_message_is_sent_before_the_others_are_read(world: DlqWorld) -> None:
     world.dead(250)
     world.faults.calls.clear()

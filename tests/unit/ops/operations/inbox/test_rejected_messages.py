@@ -198,7 +198,7 @@ def test_erase_matches_an_invalid_message_by_its_tenant_attribute(pipeline, monk
     assert pipeline.world.table.rows[key].message is None
 
 
-@pytest.mark.medium(keep_every=8)
+@pytest.mark.partly_slow(keep_every=8)
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("error", [Crash(), Unavailable("no response")], ids=["crash", "outage"])
 @pytest.mark.parametrize("story", rejections.STORIES)

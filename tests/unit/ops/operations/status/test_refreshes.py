@@ -16,7 +16,7 @@ from claim_check_ops.shell import aws
 from claim_check_ops.ui import pages
 from tests.support.status_world import DLQ, VARIABLES, VISIBLE, Command
 
-pytestmark = pytest.mark.medium(keep_every=3)
+pytestmark = pytest.mark.partly_slow(keep_every=3)
 
 THROTTLED = ClientError({"Error": {"Code": "TooManyRequestsException"}}, "Read")
 
