@@ -19,7 +19,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the oldest supported version
+          python-version: "3.15"
       - uses: actions/setup-node@v6
         with:
           node-version: "26"
@@ -38,7 +38,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14" # the default Lambda runtime's, because new releases drop old Pythons first
+          python-version: "3.15"
       - uses: actions/setup-node@v6
         with:
           node-version: "26"

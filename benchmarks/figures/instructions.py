@@ -31,13 +31,8 @@ from benchmarks.figure import BenchmarkError, Figure, Tally
 from benchmarks.pipeline import Pipeline, claim_record, event, handle, json_record
 from claim_check import Message, Router
 
-EXPECTED: Final = (
-    {"publish": 1.41, "consume": 5.2} if sys.version_info >= (3, 14) else {"publish": 1.2, "consume": 4.55}
-)
-"""The ratios measured with Python 3.14, which speeds up the fixed task more than the library, and with Python 3.11.
-
-Update them if a change saves instructions, or is worth the extra ones.
-"""
+EXPECTED: Final = {"publish": 1.41, "consume": 5.2}
+"""The measured ratios. Update them if a change saves instructions, or is worth the extra ones."""
 
 TOLERANCE: Final = 1.15
 ROUNDS: Final = 10

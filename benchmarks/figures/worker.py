@@ -2,7 +2,7 @@
 
 Every side drains a backlog of inline messages, parses each, and makes two conditional writes to DynamoDB for it. The
 worker and the loop handle one message at a time. Against fanferro, both sides handle ten at a time with three pollers,
-and SQS responds in 80 ms and DynamoDB in 20 ms. fanferro needs Python 3.12 or newer.
+and SQS responds in 80 ms and DynamoDB in 20 ms.
 """
 
 from __future__ import annotations
@@ -68,19 +68,17 @@ def _install(stand: Stand) -> str:
     stand.say("installing fanferro")
     home = stand.folder / "fanferro"
     packages = (f"fanferro=={FANFERRO_VERSION}", f"aiobotocore=={AIOBOTOCORE_VERSION}")
-    python = sys.executable if sys.version_info >= (3, 12) else ">=3.12"
-    _uv(stand, "venv", "--no-python-downloads", "--python", python, str(home))
+    _uv(stand, "venv", "--python", sys.executable, str(home))
     _uv(stand, "pip", "install", "--python", str(home), *packages)
     return str(home / "bin" / "python")
 
 
 def _uv(stand: Stand, *arguments: str) -> None:
-    path = os.pathsep.join([*map(str, Path.home().glob(".pyenv/versions/*/bin")), os.environ["PATH"]])
     child.execute(
         [str(Path(sys.executable).with_name("uv")), *arguments],
-        environment=os.environ | {"PATH": path},
+        environment=os.environ,
         timeout=child.TIMEOUT_SECONDS,
-        what="Installing fanferro, which needs Python 3.12 or newer,",
+        what="Installing fanferro",
         given="",
         log=stand.folder,
     )

@@ -1,7 +1,6 @@
 """The real asset processes messages without the emulator, under AWS's runtime interface client and against moto."""
 
 import json
-import os
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,7 +14,7 @@ from claim_check.aws.session import USER_AGENT, shared
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.settings import PRODUCER_OUTPUT
 from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, DomainTable
-from tests.support.lambda_runtime import PYTHON, Invocation, RunningFunction, running_function
+from tests.support.lambda_runtime import Invocation, RunningFunction, running_function
 from tests.support.moto_server import ACCOUNT, REGION, Moto, MotoStack, moto_server
 from tests.support.templates import make_stack, only
 
@@ -96,9 +95,7 @@ def synthesize() -> tuple[Template, Path]:
 def pipeline(tmp_path_factory):
     """This process publishes, in a shell that has only ``AWS_REGION``."""
     folder = tmp_path_factory.mktemp("lambda")
-    with pytest.MonkeyPatch.context() as monkeypatch:
-        monkeypatch.setenv("PATH", str(PYTHON.parent), prepend=os.pathsep)  # for the asset's byte code
-        template, asset = synthesize()
+    template, asset = synthesize()
     properties = only(template, "AWS::Lambda::Function")
     (output,) = (output for name, output in template.find_outputs("*").items() if PRODUCER_OUTPUT in name)
     with moto_server(folder) as moto, pytest.MonkeyPatch.context() as monkeypatch:

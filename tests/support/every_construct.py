@@ -1,7 +1,7 @@
 """An app with every construct, which runs on any supported CDK.
 
-As a script, it applies cdk-nag 2, and writes its assemblies to the folder in the first argument. It then runs the apps
-in the other arguments, which saves starting the CDK for each.
+As a script, it writes its assembly to the folder in the first argument. It then runs the apps in the other arguments,
+which saves starting the CDK for each.
 """
 
 import json
@@ -12,7 +12,6 @@ from pathlib import Path
 from unittest import mock
 
 import aws_cdk as cdk
-import cdk_nag
 from aws_cdk import aws_dsql as dsql
 from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_ec2 as ec2
@@ -66,7 +65,7 @@ def add_messaging(stack, payloads, logs):
     outbox = claims.Outbox(stack, "Outbox", destinations={"pipeline": pipeline})
     function = claims.ClaimCheckFunction(stack, "Function", handler="invoices.handler.handle", **CODE)
     claims.LibraryLayer(stack, "Library", function=function.function)
-    function.acknowledge_no_dead_letter_queue("Sync.")  # shorter than cdk-nag 2 allows
+    function.acknowledge_no_dead_letter_queue("Sync.")
     outbox.grant_stage(function)
     claims.ProducerFunction(stack, "Producer", pipeline=pipeline)
     claims.UploadApi(stack, "Uploads", pipeline=pipeline)
@@ -114,41 +113,8 @@ def add_network(stack, logs):
     add_worker(claims.ClaimCheckPipeline(stack, "Scans", access_logs_bucket=logs), make_service(stack, vpc=vpc))
 
 
-def make_app_with_suppressions(output):
-    """A role that has suppressions from before and after a grant, and one wildcard that nobody has suppressed."""
-    app = cdk.App(outdir=str(output))
-    stack = cdk.Stack(app, "Shop")
-    bucket = claims.PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(1))
-    role = iam.Role(stack, "Role", assumed_by=iam.AccountRootPrincipal())
-
-    def allow(name):
-        role.add_to_policy(iam.PolicyStatement(actions=["s3:GetObject"], resources=[f"arn:aws:s3:::{name}/*"]))
-
-    def suppress(name):
-        rule = {
-            "id": "AwsSolutions-IAM5",
-            "reason": "Reviewed by us.",
-            "appliesTo": [f"Resource::arn:aws:s3:::{name}/*"],
-        }
-        cdk_nag.NagSuppressions.add_resource_suppressions(role, [rule], apply_to_children=True)
-
-    for name in ("before", "after", "unsuppressed"):
-        allow(name)
-    suppress("before")
-    bucket.grant_read(role)
-    suppress("after")
-    other = iam.Role(stack, "Other", assumed_by=iam.AccountRootPrincipal())
-    same_objects = bucket.bucket.arn_for_objects("payloads/*")
-    other.add_to_policy(iam.PolicyStatement(actions=["s3:GetObject"], resources=[same_objects]))
-    return app
-
-
 def main(output, *scripts):
-    for make in (make_app, make_app_with_suppressions):
-        app = make(output / make.__name__)
-        cdk.Aspects.of(app).add(cdk_nag.AwsSolutionsChecks())
-        cdk.Aspects.of(app).add(cdk_nag.ServerlessChecks())
-        app.synth()
+    make_app(output / "make_app").synth()
     for script in scripts:
         sys.path.insert(0, str(script.parent))
         with mock.patch.object(cdk, "App", partial(cdk.App, outdir=str(output / script.parent.name))):

@@ -15,18 +15,13 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from importlib.metadata import distributions
+from importlib.metadata import distribution
 from pathlib import Path
 from typing import Any
 
 from demo.waiting import wait_until
-from tests.support.effort import EVERYTHING
-from tests.support.pages import ROOT
 
 FUNCTION = "consumer"
-
-PYTHON = ROOT / ".build" / "venv-lambda" / "bin" / "python" if EVERYTHING else Path(sys.executable)
-"""The Python that runs the functions. ``make test-all`` installs the version of Lambda's default runtime."""
 
 _IN_THE_RUNTIME = (
     *("awslambdaric", "simplejson", "snapshot-restore-py"),
@@ -123,9 +118,6 @@ def running_function(
     asset: Path, properties: Mapping[str, Any], variables: Mapping[str, str], folder: Path
 ) -> Iterator[RunningFunction]:
     """Start a function with the ``properties`` of its template. ``variables`` also name the Region and the endpoint."""
-    if EVERYTHING:
-        of_runtime = PYTHON.with_name(properties["Runtime"])
-        assert of_runtime.exists(), f"make test-all installs {of_runtime}; LAMBDA_PYTHON in the Makefile must match"
     runtime = _runtime_folder(folder / "runtime")
     log = folder / "function.log"
     region = variables["AWS_REGION"]
@@ -155,7 +147,7 @@ def running_function(
             **variables,
         }
         # -S hides this environment's packages, and -B leaves the asset as it is: in Lambda it is read-only.
-        command = [PYTHON, "-S", "-B", "-m", "awslambdaric", properties["Handler"]]
+        command = [sys.executable, "-S", "-B", "-m", "awslambdaric", properties["Handler"]]
         with subprocess.Popen(command, cwd=asset, env=environment, stdout=output, stderr=output) as process:
             try:
                 arn = f"arn:aws:lambda:{region}:123456789012:function:{FUNCTION}"
@@ -168,9 +160,8 @@ def running_function(
 
 def _runtime_folder(folder: Path) -> Path:
     folder.mkdir()
-    places = [str(place) for place in PYTHON.parents[1].glob("lib/python*/site-packages")] if EVERYTHING else sys.path
     for package in _IN_THE_RUNTIME:
-        installed = next(iter(distributions(name=package, path=places)))
+        installed = distribution(package)
         for name in {file.parts[0] for file in installed.files or ()} - {"..", "__pycache__"}:
             (folder / name).symlink_to(str(installed.locate_file(name)))
     return folder

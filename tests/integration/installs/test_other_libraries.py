@@ -16,7 +16,7 @@ from tests.support.scripted_aws import scripted_aws
 from tests.support.unlocked_packages import EXCLUDE_NEWER
 
 FUNCTION = {
-    "Runtime": "python3.11",
+    "Runtime": "python3.15",
     "Handler": "tests.support.async_clients.entry_point",
     "MemorySize": 512,
     "Timeout": 120,
@@ -104,9 +104,7 @@ class Service(BaseHTTPRequestHandler):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="awslambdaric runs only on Linux")
-def test_clients_at_module_level_call_a_service_once_for_each_event(search_path, tmp_path, monkeypatch):
-    monkeypatch.setattr("tests.support.lambda_runtime.EVERYTHING", False)  # the packages are for this Python
-    monkeypatch.setattr("tests.support.lambda_runtime.PYTHON", sys.executable)
+def test_clients_at_module_level_call_a_service_once_for_each_event(search_path, tmp_path):
     places = ["one message", "threads", "worker", "load", "test kit"] * 2
     batches = [[f"event-{batch}-{number}" for number in range(10)] for batch in range(len(places))]
     with ThreadingHTTPServer(("127.0.0.1", 0), Service) as service:

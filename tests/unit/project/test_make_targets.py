@@ -2,8 +2,10 @@
 
 import os
 import re
+import shutil
 import subprocess
 import sys
+import tomllib
 from types import SimpleNamespace
 
 import boto3
@@ -20,48 +22,76 @@ from tests.aws.runner import FAILED, Result
 from tests.support.pages import ROOT
 
 # --- make setup -------------------------------------------------------------------------------------------------------
-# `make setup` accepts the Python versions that the project lists, and says what to do on any other.
+# `make setup` accepts one version of Python and a recent Node.js, and says what to do about any other.
 
 
-MINORS = [int(minor) for minor in re.findall(r"Python :: 3\.(\d+)", (ROOT / "pyproject.toml").read_text())]
-OLDEST = min(MINORS)
-NEWEST = max(MINORS)
+PYTHON = (ROOT / ".python-version").read_text().strip()
+MINOR = int(PYTHON.removeprefix("3."))
 
 
-def check_tools(folder, minor):
-    """Run the check with a Python that claims to be this version."""
-    (folder / "sitecustomize.py").write_text(f"import ensurepip, sys, venv\nsys.version_info = (3, {minor}, 1)\n")
-    variables = {"PATH": os.environ["PATH"], "PYTHONPATH": str(folder)}
-    command = ["make", "check-tools", f"PYTHON={os.path.relpath(sys.executable, ROOT)}"]
+def run_make(folder, *arguments):
+    """Run it as in a new clone, with the folder's programs and `sitecustomize`."""
+    variables = {"PATH": f"{folder}:{os.environ['PATH']}", "PYTHONPATH": str(folder)}
+    command = ["make", f"VENV={folder / 'venv'}", f"PYTHON={os.path.relpath(sys.executable, ROOT)}", *arguments]
     return subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
 
 
+def write_program(path, script):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"#!/bin/sh\n{script}\n")
+    path.chmod(0o755)
+
+
+def test_the_package_and_every_workflow_name_the_same_python():
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert project["requires-python"] == f">={PYTHON}"
+    workflows = [*ROOT.glob(".github/workflows/*"), *ROOT.glob("ops/claim_check_ops/project/.github/workflows/*")]
+    named = {version for file in workflows for version in re.findall(r"python-version: (.*)", file.read_text())}
+    assert named == {f'"{PYTHON}"'}
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("minor", [OLDEST, NEWEST])
-def test_a_supported_python_is_accepted(tmp_path, minor):
-    done = check_tools(tmp_path, minor)
+def test_the_supported_python_is_accepted(tmp_path):
+    done = run_make(tmp_path, "check-tools")
     assert done.returncode == 0, done.stderr
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("python, found", [("missing", "not installed"), ("broken", "no library")])
 def test_a_missing_python_is_told_apart_from_a_broken_one(tmp_path, python, found):
-    (tmp_path / "broken").write_text("#!/bin/sh\necho no library >&2\nexit 1\n")
-    (tmp_path / "broken").chmod(0o755)
-    variables = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    command = ["make", "check-tools", f"PYTHON={python}"]
-    done = subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
+    write_program(tmp_path / "broken", "echo no library >&2; exit 1")
+    done = run_make(tmp_path, "check-tools", f"PYTHON={python}")
     assert done.returncode != 0
     assert f"'{python}' is {found}." in done.stderr
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("minor", [OLDEST - 1, NEWEST + 1])
-def test_another_python_is_rejected_with_the_range_and_the_fix(tmp_path, minor):
-    done = check_tools(tmp_path, minor)
+@pytest.mark.parametrize("minor, target", [(MINOR - 1, "run"), (MINOR + 1, "test"), (MINOR - 1, "fork")])
+def test_another_python_is_rejected_once_with_the_fix(tmp_path, minor, target):
+    (tmp_path / "sitecustomize.py").write_text(f"import sys\nsys.version_info = (3, {minor}, 1)\n")
+    done = run_make(tmp_path, target)
     assert done.returncode != 0
-    assert f"Python 3.{OLDEST} to 3.{NEWEST}" in done.stderr
-    assert "make PYTHON=" in done.stderr
+    assert done.stdout == ""
+    assert done.stderr.count(f"Python {PYTHON} is needed") == 1
+    assert f"make PYTHON=python{PYTHON} setup" in done.stderr
+
+
+@pytest.mark.slow
+def test_an_environment_with_another_python_is_rejected_until_it_is_deleted(tmp_path):
+    write_program(tmp_path / "venv/bin/python", '[ "$1" = --version ] && echo Python 3.14.8')
+    (tmp_path / "venv/.created").touch()
+    assert f"is Python 3.14.8. Delete {tmp_path / 'venv'}," in run_make(tmp_path, "check-tools").stderr
+    shutil.rmtree(tmp_path / "venv")
+    assert run_make(tmp_path, "check-tools").returncode == 0
+
+
+@pytest.mark.slow
+def test_an_older_node_is_rejected_once(tmp_path):
+    write_program(tmp_path / "node", '[ "$1" = --version ] && echo v24.1.0')
+    done = run_make(tmp_path, "run")
+    assert done.returncode != 0
+    assert done.stdout == ""
+    assert done.stderr.count("Node.js 26 or newer is needed; 'node' is v24.1.0.") == 1
 
 
 # --- make run and make test -------------------------------------------------------------------------------------------
