@@ -6,12 +6,9 @@ A step is a statement about a `Pipeline`. Each version runs it with its own copy
 
 import json
 import time
-from unittest import mock
 
 import pytest
 
-from claim_check.aws.sqs import SqsQueue
-from claim_check.errors import Unavailable
 from claim_check_ops.shell.text import iso
 from tests.releases.released_code import NEWEST, files_of
 from tests.support.stored_data import Pipeline
@@ -117,21 +114,19 @@ def test_an_outbox_sends_the_events_of_both_versions_once_and_in_order(pipeline,
     assert list(pipeline.failed_rows().rows("PENDING")) == []
 
 
-@pytest.mark.parametrize("versions", ["upgrade"], indirect=True)
 @pytest.mark.parametrize("pipeline", [True], ids=["fifo"], indirect=True)
-def test_the_last_release_leaves_delayed_events_waiting_and_sends_released_ones(pipeline, versions):
-    released, today = versions
-    today("pipeline.stage(event('due', group='g'), delay=30); pipeline.stage(event('later', group='g'), delay=3600)")
-    released("with suppress(AlreadyStaged): pipeline.stage(event('later', group='g'))")
-    released("pipeline.stage(event('ordinary', group='g')); pipeline.sweep(); pipeline.consume()")
-    released("assert list(pipeline.failed_rows().rows()) == []")
-    assert pipeline.handled == ["ordinary"]
-
-    with mock.patch.object(SqsQueue, "send_batch", side_effect=Unavailable("no answer")):
-        today("pipeline.sweep()")
-    released("pipeline.stage(event('behind', group='g')); pipeline.sweep(); pipeline.consume()")
-    assert pipeline.handled == ["ordinary", "due", "behind"]
+def test_each_version_sends_the_others_delayed_events_once_they_are_due(pipeline, versions):
+    first, second = versions
+    first("pipeline.stage(event('due', group='g'), delay=30); pipeline.stage(event('later', group='g'), delay=3600)")
+    second("with suppress(AlreadyStaged): pipeline.stage(event('later', group='g'))")
+    second("pipeline.stage(event('ordinary', group='g')); pipeline.sweep(); pipeline.consume()")
+    assert pipeline.handled == ["ordinary", "due"]
     assert [row.message_id for row in pipeline.failed_rows().rows("SCHEDULED")] == ["later"]
+
+    pipeline.ahead += 3600
+    first("pipeline.sweep(); pipeline.consume()")
+    assert pipeline.handled == ["ordinary", "due", "later"]
+    assert list(pipeline.failed_rows().rows()) == []
 
 
 def test_a_dropped_file_is_loaded_once(pipeline, versions):
