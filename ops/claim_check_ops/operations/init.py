@@ -16,7 +16,10 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-_METADATA_FILES: Final = ("METADATA", "WHEEL", "entry_points.txt", "top_level.txt", "licenses/LICENSE")
+_PACKAGES: Final = ("claim_check", "claim_check_cdk", "claim_check_examples", "claim_check_ops")
+"""The metadata of an editable installation doesn't name them."""
+
+_METADATA_FILES: Final = ("METADATA", "WHEEL", "entry_points.txt", "licenses/LICENSE")
 _REGULAR_FILE: Final = 0o100644
 
 
@@ -40,7 +43,7 @@ def _write_wheel(folder: Path) -> Path:
     installed = _installation()
     name = f"claim_check_sqs-{installed.version}"
     files: dict[str, bytes] = {}
-    for package in (installed.read_text("top_level.txt") or "").split():
+    for package in _PACKAGES:
         files |= _package_files(package)
     for file in _METADATA_FILES:
         if text := installed.read_text(file):
@@ -72,7 +75,7 @@ def source_files(folder: Path) -> Iterator[Path]:
 
 def _installation() -> Distribution:
     for candidate in distributions(name="claim-check-sqs"):
-        if candidate.read_text("WHEEL"):  # skip the .egg-info folder that a build leaves in the repository
+        if candidate.read_text("WHEEL"):  # skip the .egg-info folder that setuptools may have left in a clone
             return candidate
     raise NotInstalled('claim-check-sqs is not installed. Fix: run pip install ".[cli]" in a clone of the repository')
 

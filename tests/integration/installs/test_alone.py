@@ -151,13 +151,13 @@ class Environment:
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel of the checkout, built from a copy: building writes beside the sources."""
+    """The wheel of the checkout, built from a copy."""
     copy = tmp_path_factory.mktemp("checkout")
     (copy / "docs").mkdir()
-    for name in ("pyproject.toml", "setup.py", "docs/package.md", "LICENSE"):
+    for name in ("pyproject.toml", ".gitignore", "docs/package.md", "LICENSE"):
         shutil.copy(ROOT / name, copy / name)
     for name in SOURCES:
-        shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns("__pycache__", "*.egg-info"))
+        shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns("__pycache__"))
     _python("-m", "build", "--wheel", "--no-isolation", "--outdir", str(copy / "dist"), str(copy))
     (built,) = (copy / "dist").glob("*.whl")
     return built

@@ -4,24 +4,27 @@ import os
 import shutil
 import subprocess
 import sys
-import sysconfig
 import tarfile
 import zipfile
 from pathlib import Path
 
 import pytest
 
+from claim_check_ops.operations.init import source_files
+
 ROOT = Path(__file__).resolve().parents[3]
+SOURCES = ("constructs", "lambda_src", "ops")
 CHANGED = "claim_check/spec/limits.py"
 LEFTOVERS = (
     f"build/lib/{CHANGED}",
     "build/lib/claim_check_cdk/leftover.py",
-    f"build/bdist.{sysconfig.get_platform()}/wheel/claim_check/leftover.py",
     "constructs/claim_check_cdk/leftover/__pycache__/module.pyc",
     "docs/__pycache__/leftover.pyc",
     "docs/examples/typescript/dist/leftover.js",
     "docs/examples/worker/.build/leftover.py",
     "docs/examples/worker/cdk.out/leftover.json",
+    "lambda_src/claim_check/.env.leftover",
+    "ops/claim_check_ops/project/cdk.out/leftover.json",
 )
 OFFLINE = "--no-index --no-build-isolation"
 
@@ -31,10 +34,10 @@ pytestmark = pytest.mark.slow
 @pytest.fixture
 def clone(tmp_path):
     (tmp_path / "docs").mkdir()
-    for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "docs/package.md", "LICENSE"):
+    for name in ("pyproject.toml", ".gitignore", "docs/package.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path / name)
-    for name in ("constructs", "lambda_src", "ops"):
-        shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__", "*.egg-info"))
+    for name in SOURCES:
+        shutil.copytree(ROOT / name, tmp_path / name, ignore=shutil.ignore_patterns("__pycache__"))
     for name in LEFTOVERS:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text("")
@@ -46,10 +49,16 @@ def run(clone, command, **variables):
     subprocess.run([sys.executable, "-m", *command.split()], cwd=clone, env=environment, check=True)
 
 
+def source_names():
+    roots = (ROOT / name for name in SOURCES)
+    return {file.relative_to(root).as_posix() for root in roots for file in source_files(root)}
+
+
 def assert_wheel_is_current(folder):
     (wheel,) = folder.rglob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
         assert [name for name in archive.namelist() if "leftover" in name] == []
+        assert {name for name in archive.namelist() if ".dist-info/" not in name} == source_names()
         assert archive.read(CHANGED) == (ROOT / "lambda_src" / CHANGED).read_bytes()
 
 
@@ -65,6 +74,23 @@ def test_installation_and_its_new_project_have_only_current_files(clone, command
     assert list((clone / "installed").rglob("leftover*")) == []
     run(clone, "claim_check_ops init invoices", PYTHONPATH=str(clone / "installed"))
     assert_wheel_is_current(clone / "invoices")
+
+
+def test_the_new_project_of_an_editable_installation_has_the_code_and_the_usual_metadata(clone):
+    run(clone, f"uv pip install {OFFLINE} --no-deps --target installed --editable .")
+    (paths,) = (clone / "installed").glob("*.pth")
+    search_path = os.pathsep.join([str(paths.parent), *paths.read_text().splitlines()])
+    run(clone, "claim_check_ops init invoices", PYTHONPATH=search_path)
+    assert_wheel_is_current(clone / "invoices")
+    run(clone, f"uv build --wheel {OFFLINE} .")
+    assert metadata_in(clone / "invoices") == metadata_in(clone / "dist")
+
+
+def metadata_in(folder):
+    (wheel,) = folder.rglob("*.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        names = (name for name in archive.namelist() if ".dist-info/" in name and not name.endswith("/RECORD"))
+        return {name: archive.read(name) for name in names}
 
 
 def test_source_distribution_has_only_current_files(clone):

@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
+import tomllib
 import zipfile
 from importlib.metadata import distribution, version
 from itertools import takewhile
@@ -59,6 +60,14 @@ def test_readme_adds_a_dependency_with_the_commands_of_the_packaging_guide(proje
     assert guide.split("```")[1] in (project / "README.md").read_text()
     assert "-r requirements.in" in (project / "requirements.txt").read_text().splitlines()
     assert (project / "requirements.in").is_file()
+
+
+def test_wheel_has_every_package_of_the_build(project):
+    build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
+    (path,) = project.glob("vendor/*.whl")
+    with zipfile.ZipFile(path) as archive:
+        for package in map(Path, build["targets"]["wheel"]["packages"]):
+            assert archive.read(f"{package.name}/__init__.py") == (ROOT / package / "__init__.py").read_bytes()
 
 
 def test_wheel_record_has_the_hash_and_size_of_each_file(project):
