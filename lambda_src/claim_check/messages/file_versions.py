@@ -22,22 +22,24 @@ from weakref import WeakValueDictionary
 from claim_check.spec.limits import KIB, MIB
 
 _SAMPLE_BYTES: Final = 64 * KIB
-_BUFFER_END_BYTES: Final = 2 * MIB
-"""How much of each end of a buffer is compared. That's more than for a file, because a buffer has no timestamp."""
+_WHOLE_FILE_BYTES: Final = 4 * MIB
+"""The largest file that is checksummed in full. A larger one is known by its ends and its timestamp, to save time."""
 
 
 class _Mark(NamedTuple):
-    """Tells contents apart. Unlike a timestamp, the checksums also change within one tick of the clock."""
+    """Tells contents apart. Unlike a timestamp, the checksum also changes within one tick of the clock."""
 
     size: int
-    checksums: tuple[int, ...]
+    checksum: int | None
     version: tuple[int, ...] | None = None
-    """The `file_version` of a file whose checksums don't cover all of it."""
+    """The `file_version` of a file whose checksum doesn't cover all of it."""
 
 
 @dataclass
 class _SharedFile:
     newest: _Mark | None = None
+    had_writer: bool = False
+    """Whether an event saw the file before it was flushed. Equal marks then don't imply equal contents."""
 
 
 _SHARED_FILES: Final[WeakValueDictionary[Hashable, _SharedFile]] = WeakValueDictionary()
@@ -64,7 +66,8 @@ class SeenFile:
 
     def was_reused(self) -> bool:
         """Return whether the file now has content that isn't this event's."""
-        if self._shared.newest != self._mark:
+        newest = self._shared.newest
+        if newest != self._mark or (self._shared.had_writer and newest is not self._mark):
             return self.has_changed()
         return self._is_yielded and self.has_changed() and not self._has_grown()
 
@@ -75,7 +78,13 @@ class SeenFile:
         if then is None or now is None or now.size <= then.size:
             return False
         start = _mark_of(self.payload, up_to=then.size)
-        return start is not None and start.checksums == then.checksums
+        return start is not None and start.checksum == then.checksum
+
+
+def note_writer(path: Path) -> None:
+    """Record that a file was still being written when its event was yielded, for a later retry of that event."""
+    if shared := _SHARED_FILES.get(_identity_of(path)):
+        shared.had_writer = True
 
 
 def file_version(payload: object) -> tuple[int, ...] | None:
@@ -84,7 +93,7 @@ def file_version(payload: object) -> tuple[int, ...] | None:
     with suppress(OSError, ValueError):  # the file is missing or closed
         if type(file) is io.BytesIO:
             content = file.getvalue()  # doesn't copy the bytes
-            return len(content), zlib.crc32(content[:_SAMPLE_BYTES])
+            return len(content), zlib.crc32(content)
         if isinstance(file, Path):
             return _version_of(file.stat())
         if isinstance(file, io.FileIO):
@@ -116,22 +125,17 @@ def _mark_of(payload: object, *, up_to: int = sys.maxsize) -> _Mark | None:
         if file.closed:
             return None
         content = memoryview(file.getvalue())[:up_to]
-        ends = (content[start:end] for start, end in _ends(len(content), _BUFFER_END_BYTES))
-        return _Mark(len(content), tuple(map(zlib.crc32, ends)))
+        return _Mark(len(content), zlib.crc32(content))
     version = file_version(file)
     if version is None:
         return None
     size = min(version[1], up_to)
-    checksums: tuple[int, ...] = ()
+    is_small = size <= _WHOLE_FILE_BYTES
+    checksum = None
     with suppress(OSError), ExitStack() as cleanup:  # the upload reports a file that can't be read
         opened = cleanup.enter_context(file.open("rb", buffering=0)) if isinstance(file, Path) else file
         if isinstance(opened, io.FileIO) and hasattr(os, "pread"):  # Windows can't read without moving the position
-            pieces = (os.pread(opened.fileno(), end - start, start) for start, end in _ends(size, _SAMPLE_BYTES))
-            checksums = tuple(map(zlib.crc32, pieces))
-    is_read_whole = len(checksums) == 1
-    return _Mark(size, checksums, None if is_read_whole else version)
-
-
-def _ends(size: int, length: int) -> list[tuple[int, int]]:
-    """Return the ranges of the first and the last ``length`` bytes, or a single range if that's everything."""
-    return [(0, size)] if size <= 2 * length else [(0, length), (size - length, size)]
+            checksum = 0
+            for start in range(0, size, _SAMPLE_BYTES) if is_small else (0, size - _SAMPLE_BYTES):
+                checksum = zlib.crc32(os.pread(opened.fileno(), min(_SAMPLE_BYTES, size - start), start), checksum)
+    return _Mark(size, checksum, None if is_small and checksum is not None else version)
