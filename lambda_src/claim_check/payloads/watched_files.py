@@ -1,8 +1,8 @@
-"""Detects that a file was rewritten after a generator yielded it, but before it was uploaded.
+"""Detects that a generator yielded a file before closing it, or rewrote the file before it was uploaded.
 
-Timestamps alone can't detect this, because two writes within one tick of the file system's clock get the same time. So
-a file that was written recently is hashed in full. For an older file, any write changes the timestamp, so only the
-start of the file is hashed.
+Timestamps alone can't detect a rewrite, because two writes within one tick of the file system's clock get the same
+time. So a file that was written recently is hashed in full. For an older file, any write changes the timestamp, so only
+the start of the file is hashed.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from claim_check.errors import InvalidEvent
-from claim_check.messages.file_versions import file_version
+from claim_check.messages.file_versions import file_version, note_writer
 from claim_check.payloads.sections import Section
 from claim_check.spec.limits import KIB
 
@@ -40,7 +40,7 @@ class WatchedFile:
             events that were yielded after the snapshot.
         sha256: The hash of the file's first ``hashed_bytes`` bytes.
         is_complete: Whether the snapshot covers the whole file, and nothing suggests that the application was still
-            writing it. An empty file suggests that, and so does one that's open for writing.
+            writing it. An empty file suggests that, and so does a system that can't list a process's open files.
     """
 
     file: Path | BinaryIO
@@ -63,17 +63,6 @@ class WatchedFile:
                 "instead of its path",
             )
 
-    def seems_unfinished(self) -> bool:
-        """Return whether the application may still have been writing the file, and hasn't changed it since."""
-        return not self.is_complete and self.hashed_bytes == self.length and file_version(self.file) == self.version
-
-    def was_finished_late(self, reused_paths: set[str]) -> bool:
-        """Return whether a file that seemed unfinished has received content that isn't a later event's."""
-        _, size, _ = version = file_version(Path(self.real_path)) or (0, 0, 0)
-        if self.real_path in reused_paths:  # if it's always empty, reopening it has erased each late write
-            return self.length == 0 and self.events_by_file[self.real_path] > 1 and version != self.version
-        return size > self.length and version != self.version
-
     def payload_in(self, content: Section) -> Section:
         """Return the part of the file's current content that is the event's payload. `check_unchanged` verifies it.
 
@@ -92,34 +81,46 @@ class WatchedFile:
         if sha256 == self.sha256 and content.length == self.length:
             return
         if content.length > self.length:
-            # A generator that yields inside ``with open(path, "wb")`` flushes the end of the file afterward. If other
-            # events have the same file, there's no telling whose bytes were added.
+            # A writer that `_has_writer` can't see may have added the end of the file. If other events have the same
+            # file, there's no telling whose bytes were added.
             is_plausible = self.events_by_file[self.real_path] == 1
         else:
             is_plausible = file_version(self.file) == self.version
         if not is_plausible or _hash_of_start(content, self.hashed_bytes) != self.sha256:
-            fix = "write each event's content to a file of its own and close it before the yield, or yield bytes"
-            if not self.is_complete and self.hashed_bytes == self.length < content.length:
-                fix += ". For a log that only grows, closing it before each yield is enough, except on Windows"
             raise InvalidEvent(
                 "payload",
                 "the file changed after the generator had yielded its event, so it may hold another event's content",
                 limit="a file that stays unchanged until the batch is published",
-                fix=fix,
+                fix="write each event's content to a file of its own and close it before the yield, or yield bytes",
             )
 
 
 def watch(path: Path, file: Path | BinaryIO, content: Section | None, events_by_file: Counter[str]) -> WatchedFile:
-    """Record the current state of the file at a path, and count its event. ``content`` is None if it doesn't exist."""
+    """Record the current state of the file at a path, and count its event. ``content`` is None if it doesn't exist.
+
+    Raises:
+        InvalidEvent: This process has the file open for writing. Its buffered bytes might be flushed only when the
+            generator resumes, which is after the upload if the event is the last of its window.
+    """
     real_path = os.path.realpath(path)
     events_by_file[real_path] += 1
     if content is None:
         return WatchedFile(file, real_path, events_by_file)
     status = path.stat()
+    has_writer = _has_writer(status)
+    if has_writer:
+        note_writer(path)
+        raise InvalidEvent(
+            "payload",
+            "the generator yielded a file that this process still has open for writing, so it may be incomplete",
+            limit="a file that is closed before its event is yielded",
+            fix="close the file before the yield. If it has to stay open, flush whatever writes to it, and yield its "
+            "bytes. For a temporary file, you can also flush it, call seek(0), and yield the open file",
+        )
     is_recent = time.time() - max(status.st_mtime, status.st_ctime) < _RECENT_SECONDS
     hashed_bytes = content.length if is_recent else min(content.length, _START_BYTES)
     sha256 = _hash_of_start(content, hashed_bytes)
-    is_complete = 0 < hashed_bytes == content.length and not may_be_unfinished(status)
+    is_complete = 0 < hashed_bytes == content.length and has_writer is not None
     return WatchedFile(
         file, real_path, events_by_file, file_version(file), content.length, hashed_bytes, sha256, is_complete
     )
@@ -135,14 +136,14 @@ def _hash_of_start(content: Section, length: int) -> str:
 _DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
 
 
-def may_be_unfinished(file: os.stat_result) -> bool:
-    """Whether this process has a file open for writing, or the system can't tell, as on Windows."""
+def _has_writer(file: os.stat_result) -> bool | None:
+    """Return whether this process has a file open for writing, or None if the system can't tell, as on Windows."""
     try:
         import fcntl  # not available on Windows
 
         descriptors = os.listdir(_DESCRIPTORS)  # noqa: PTH208 - only the names are needed, and there can be thousands
     except (ImportError, OSError):
-        return True
+        return None
     for descriptor in map(int, descriptors):
         with suppress(OSError):  # it has been closed since
             is_same_file = os.path.samestat(os.fstat(descriptor), file)

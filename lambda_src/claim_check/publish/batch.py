@@ -18,7 +18,6 @@ from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, Publish
 from claim_check.messages.event import Event, keep_id
 from claim_check.messages.payload_kinds import Inline, SentInline
 from claim_check.payloads.source import Step
-from claim_check.payloads.watched_files import WatchedFile
 from claim_check.publish import batching, windows
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.preparation import Draft, Preparation, Prepared
@@ -33,8 +32,6 @@ WAVES_AHEAD: Final = 2
 
 _KEPT_BODY_LENGTH: Final = KIB
 """The longest payload that a generator's result keeps. That's about the size of the result itself."""
-
-_LATE_WRITE: Final = "the payload may be cut short: its file changed after it was sent. Fix: close it before the yield"
 
 OnBatchProgress: TypeAlias = Callable[[int, Step, int, int], object]
 """A `claim_check.payloads.source.OnProgress` callback with the event's index as an extra first argument."""
@@ -78,13 +75,9 @@ class Batch:
             self._keeps_bodies = False
             remaining = map(self._checked, events)
             with ExitStack() as cleanup:
-                window = self._next_window(remaining, cleanup)
-                while window:
+                while window := self._next_window(remaining, cleanup):
                     self._publish_window(window, trace_header, on_progress)
-                    unfinished = self._sent_unfinished(window)
                     cleanup.close()
-                    window = self._next_window(remaining, cleanup)  # the generator may flush those files only now
-                    self._warn_of_late_writes(unfinished, window)
         return [self._results[index] for index in range(len(self._results))]
 
     def _keep_ids_if_failed(self, events: Sequence[Event]) -> None:
@@ -93,21 +86,6 @@ class Batch:
         if len(published) < len(events):
             for index, result in published.items():
                 keep_id(events[index], self._preparation.queue_url, result.message_id)
-
-    def _sent_unfinished(self, window: windows.Window) -> list[tuple[Published, WatchedFile]]:
-        """Return the files of the window just published that the generator may still have been writing."""
-        unfinished = []
-        for index, (_, payload) in enumerate(window, start=len(self._results) - len(window)):
-            result = self._results[index]
-            if isinstance(payload, WatchedFile) and isinstance(result, Published) and payload.seems_unfinished():
-                unfinished.append((result, payload))
-        return unfinished
-
-    def _warn_of_late_writes(self, sent: list[tuple[Published, WatchedFile]], next_window: windows.Window) -> None:
-        reused = {payload.real_path for _, payload in next_window if isinstance(payload, WatchedFile)}
-        for result, file in sent:
-            if file.was_finished_late(reused):
-                self._preparation.runtime.telemetry.log("warning", _LATE_WRITE, messageId=result.message_id)
 
     def _checked(self, event: Event) -> Event:
         self._preparation.warn_of_changed_file(event)

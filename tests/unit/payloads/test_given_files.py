@@ -174,12 +174,16 @@ def test_the_error_for_a_write_only_file_suggests_passing_its_path(take, tmp_pat
             take(file)
 
 
-def test_publish_batch_suggests_an_open_file_when_a_payload_path_was_deleted():
+@pytest.mark.parametrize("closes", [False, True])
+def test_publish_batch_suggests_an_open_file_in_place_of_a_temporary_files_path(closes):
     def events(payload_of):
-        with tempfile.NamedTemporaryFile() as file:
+        with tempfile.NamedTemporaryFile(delete_on_close=False) as file:
             file.write(CONTENT)
             file.seek(0)
-            yield event(payload_of(file))
+            payload = payload_of(file)
+            if closes and payload is not file:
+                file.close()
+            yield event(payload)
 
     (failed,) = results_of(producer(), events(lambda file: Path(file.name)))
     assert "yield the open file" in str(failed.error)

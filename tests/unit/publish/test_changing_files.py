@@ -2,7 +2,9 @@
 
 import gzip
 import io
+import itertools
 import os
+import subprocess
 import sys
 import tempfile
 import threading
@@ -52,17 +54,84 @@ def event_of(payload):
     return Event("Filed", tenant_id="t-1", payload=payload, content_type="application/json")
 
 
-@pytest.mark.parametrize("is_open", [False, True])
-def test_a_file_is_published_whole_when_a_generator_flushes_it_after_yielding_its_event(
-    producer, objects, path, is_open
-):
-    def events():
+def unclosed(paths, *, is_open=False):
+    """Yield an event for each path before its content has been flushed."""
+    for number, path in enumerate(paths):
         with path.open("wb") as file, path.open("rb") as reader:
-            file.write(b"all rows")
+            file.write(b"[%d]" % number)
             yield event_of(reader if is_open else path)
 
-    (result,) = results_of(producer, events())
-    assert content_of(result.payload, objects) == b"all rows"
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_a_file_that_a_generator_has_not_closed_is_rejected_anywhere_in_its_chunk(
+    producer, tmp_path, monkeypatch, is_open
+):
+    monkeypatch.setattr("claim_check.publish.windows.WINDOW_EVENTS", 2)
+    results = results_of(producer, unclosed([tmp_path / name for name in "abc"], is_open=is_open))
+    assert [type(result.error) for result in results] == [InvalidEvent] * 3
+    assert "close the file before the yield" in str(results[1].error)
+
+
+def test_the_test_kit_rejects_a_file_that_a_generator_has_not_closed(path):
+    with pytest.raises(InvalidEvent, match="open for writing"):
+        run_batch(lambda _: None, unclosed([path]))
+
+
+def test_an_old_file_that_is_open_for_appending_is_rejected(producer, path, monkeypatch):
+    monkeypatch.setattr(watched_files, "_RECENT_SECONDS", -3600)
+    path.write_bytes(bytes(MIB))
+    with path.open("ab") as file:
+        file.write(b"the end")
+        (result,) = results_of(producer, map(event_of, [path]))
+    assert "open for writing" in str(result.error)
+
+
+@pytest.mark.parametrize("way", ["close", "open file", "bytes"])
+def test_a_file_is_published_whole_after_each_advised_change(producer, path, way):
+    def events():
+        with path.open("w+b") as file:
+            file.write(b"[1]")
+            if way == "close":
+                file.close()
+                yield event_of(path)
+            else:
+                file.flush()
+                file.seek(0)
+                yield event_of(file if way == "open file" else path.read_bytes())
+
+    assert [result.payload.body for result in producer.publish_batch(events())] == ["[1]"]
+
+
+def test_a_retry_of_unclosed_files_gives_no_event_the_content_of_another(producer, path, tmp_path):
+    events, kept = itertools.tee(unclosed([path, path, tmp_path / "own"]))
+    assert not any(isinstance(result, Published) for result in results_of(producer, events))
+    overwritten, last, own = results_of(producer, list(kept))
+    assert "overwritten for another event" in str(overwritten.error)
+    assert (last.payload.body, own.payload.body) == ("[1]", "[2]")
+
+
+def test_an_unclosed_file_is_published_whole_where_open_files_are_unknown(producer, path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "fcntl", None)
+    assert [result.payload.body for result in producer.publish_batch(unclosed([path]))] == ["[0]"]
+
+
+def test_a_file_that_another_process_is_still_appending_to_is_published(producer, path):
+    def events():
+        with path.open("wb") as file:
+            command = [sys.executable, "-c", "print(input(), end='')"]
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file)
+        with process:
+            yield event_of(path)
+            process.communicate(b"[1]\n", timeout=60)
+
+    assert [result.payload.body for result in producer.publish_batch(events())] == ["[1]"]
+
+
+def test_a_flushed_file_can_stay_open_unless_it_comes_from_a_generator(producer, path):
+    with path.open("wb", buffering=0) as file:
+        file.write(b"[1]")
+        results = [producer.publish(event_of(path)), *producer.publish_batch([event_of(path)])]
+    assert [result.payload.body for result in results] == ["[1]", "[1]"]
 
 
 def test_publish_batch_rejects_an_event_when_a_later_event_overwrites_its_file(producer, objects, path):
@@ -94,19 +163,16 @@ def test_events_that_share_a_growing_log_each_get_what_it_held_at_their_yield(pr
     assert [content_of(result.payload, objects) for result in results] == [line, line * 2]
 
 
-def test_a_shared_log_must_be_closed_at_each_yield_and_then_causes_no_warning(producer, path, caplog):
-    def events(*, closes):
-        for _ in range(2):
-            with path.open("ab", buffering=0) as log:
-                log.write(b"line\n")
-                if closes:
-                    log.close()
-                yield event_of(path)
+def test_an_event_does_not_get_the_lines_that_a_rejected_event_appended(producer, path):
+    def events():
+        path.write_bytes(b"[1]")
+        yield event_of(path)
+        with path.open("ab") as log:
+            log.write(b"[2]")
+            yield event_of(path)
 
-    assert [type(result) for result in results_of(producer, events(closes=True))] == [Published, Published]
-    assert "new content" not in caplog.text
-    first, _ = results_of(producer, events(closes=False))
-    assert "closing it before each yield is enough" in str(first.error)
+    first, second = results_of(producer, events())
+    assert (first.payload.body, type(second.error)) == ("[1]", InvalidEvent)
 
 
 def test_a_file_that_is_rewritten_with_the_same_beginning_still_has_the_earlier_events_bytes(producer, objects, path):
@@ -191,9 +257,10 @@ def test_events_in_a_list_are_rejected_if_their_file_was_reused_for_a_later_one(
 
 
 def reports(payload_for, padding=0, tenants=("acme", "beta")):
-    """Yield an event for each tenant. The payloads have the same length."""
+    """Yield an event for each tenant. The payloads have the same length, and differ only in the middle."""
     for tenant in tenants:
-        yield Event("Filed", tenant_id=tenant, message_id="july", payload=payload_for(bytes(padding) + tenant.encode()))
+        content = bytes(padding) + tenant.encode() + bytes(padding)
+        yield Event("Filed", tenant_id=tenant, message_id="july", payload=payload_for(content))
 
 
 @pytest.fixture(params=["path", "path with one timestamp", "open file", "buffer", "temporary file"])
@@ -230,6 +297,14 @@ def test_stage_many_commits_nothing_if_its_events_reuse_a_file(reused, collect, 
     with pytest.raises(InvalidEvent, match="overwritten for another event"):
         stage()
     assert (outbox.staged, outbox.writes) == ([], [])
+
+
+@pytest.mark.parametrize("reused", ["buffer"], indirect=True)
+@pytest.mark.parametrize("collect", [list, iter])
+def test_stage_many_notices_any_change_to_a_large_buffer(reused, collect):
+    outbox = InMemoryOutbox()
+    with pytest.raises(InvalidEvent, match="overwritten for another event"), outbox.transaction() as tx:
+        outbox.stage_many(collect(reports(reused, 5 * MIB)), tx)
 
 
 @pytest.mark.parametrize("way", ["stage loop", "bytes"])
@@ -364,7 +439,9 @@ def test_a_batch_uploads_file_paths_and_separate_file_objects_concurrently(produ
 def test_large_files_from_a_generator_are_not_copied(producer, objects, path, monkeypatch):
     monkeypatch.delattr(tempfile, "TemporaryFile")
     monkeypatch.setattr(objects, "put_if_absent", lambda **_: None)
-    with path.open("w+b") as file:
+    path.touch()
+    os.truncate(path, 16 * MIB)
+    with path.with_name("open").open("w+b") as file:
         file.truncate(16 * MIB)
         tracemalloc.start()
         try:
@@ -418,65 +495,3 @@ def test_published_streams_are_not_kept_alive(producer):
 def test_an_event_with_a_file_can_be_rebuilt_from_its_attributes(path):
     event = event_of(path)
     assert Event(**vars(event)) == event
-
-
-@pytest.mark.parametrize("is_flushed", [False, True])
-def test_a_file_that_is_flushed_after_its_chunk_was_published_causes_a_warning(
-    producer, telemetry, path, monkeypatch, is_flushed
-):
-    def events():
-        with path.open("wb", buffering=0 if is_flushed else -1) as file:
-            file.write(b"all rows")
-            yield event_of(path)
-
-    monkeypatch.setattr("claim_check.publish.windows.WINDOW_EVENTS", 1)
-    (result,) = results_of(producer, events())
-    warned = [line.fields["messageId"] for line in telemetry.lines if line.level == "warning"]
-    expected = (8, []) if is_flushed else (0, [result.message_id])
-    assert (result.content_length, warned) == expected
-
-
-@pytest.mark.parametrize("contents", [(b"", b"1"), (b"1", b"12")])
-def test_a_flushed_file_that_the_next_chunk_reuses_causes_no_warning(producer, telemetry, path, monkeypatch, contents):
-    def events():
-        for content in contents:
-            with path.open("wb", buffering=0) as file:
-                file.write(content)
-                yield event_of(path)
-        path.write_bytes(b"")
-
-    monkeypatch.setattr("claim_check.publish.windows.WINDOW_EVENTS", 1)
-    results_of(producer, events())
-    assert telemetry.events("warning") == []
-
-
-def test_a_log_that_grows_during_its_upload_causes_no_warning(producer, telemetry, path):
-    with path.open("ab", buffering=0) as log:
-        log.write(b"line")
-        results_of(producer, map(event_of, [path]), on_progress=lambda *_: log.write(b"line"))
-    assert telemetry.events("warning") == []
-
-
-def test_reusing_a_file_that_is_never_flushed_in_time_causes_a_warning(producer, telemetry, path, monkeypatch):
-    def events():
-        for number in range(3):
-            with path.open("wb") as file:
-                file.write(b"all rows")
-                os.utime(path, (0, number))
-                yield event_of(path)
-
-    monkeypatch.setattr("claim_check.publish.windows.WINDOW_EVENTS", 2)
-    empty = [result.message_id for result in results_of(producer, events()) if not result.content_length]
-    assert len(empty) == 2
-    assert [line.fields["messageId"] for line in telemetry.lines if "cut short" in line.event] == empty[-1:]
-
-
-def test_an_unflushed_file_causes_a_warning_even_if_it_is_not_last_in_its_chunk(producer, telemetry, path, monkeypatch):
-    def events():
-        with path.open("wb") as file:
-            file.write(b"all rows")
-            yield from (event_of(path), event_of(b"{}"))
-
-    monkeypatch.setattr("claim_check.publish.windows.WINDOW_EVENTS", 2)
-    first, _ = results_of(producer, events())
-    assert [line.fields["messageId"] for line in telemetry.lines if line.level == "warning"] == [first.message_id]
