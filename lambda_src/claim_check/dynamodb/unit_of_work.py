@@ -75,7 +75,7 @@ class DynamoDbUnit(UnitOfWork):
         self._check_open()
         if self._reader is None:
             raise InvalidSetting(_NO_READER)
-        lookup = checked_write("Delete", table, key, None)  # a delete validates only the key
+        lookup = checked_write("Delete", table, key, None, unit=self)  # a delete validates only the key
         identity = lookup.identity
         with self._lock:
             if (own := self._own_version(identity)) is not None:

@@ -99,5 +99,5 @@ def test_a_malformed_write_gets_a_clear_error_without_botocores_validation(write
             write(tx)
         errors.append(raised.value)
 
-    run(handler, b"")
+    run(handler, b"", max_attempts=1)
     assert len(errors) == 1

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from contextvars import Context
 from decimal import Decimal
 from enum import Enum
 from typing import Any
@@ -31,7 +32,7 @@ from claim_check.errors import (
 from claim_check.handler.message import Message
 from claim_check.handler.unit_of_work import unit_of
 from claim_check.runtime import Deadline, Runtime
-from claim_check.testing import run, run_ingest
+from claim_check.testing import InMemoryOutbox, run, run_ingest
 from tests.support.harness import (
     DOCUMENTS,
     Fakes,
@@ -342,6 +343,63 @@ def test_a_failed_attempt_logs_only_the_handler_error_even_if_the_transaction_ov
 def test_an_ingest_does_not_commit_after_a_swallowed_write_error():
     result = run_ingest(lambda _, __, tx: put_all(range(150), tx), print, ("a", b""))
     assert (result.dead_lettered, result.rows(ROWS)) == ("HandlerFailed", [])
+
+
+KEY = {"pk": "a"}
+MISTAKES = {
+    "reserved word": lambda tx: tx.update(ROWS, KEY, "SET status = :v", values={":v": 1}),
+    "is not defined": lambda tx: tx.update(ROWS, KEY, "SET n = :v"),
+    "changes the key": lambda tx: tx.append(ROWS, KEY, "pk", [1], most=1),
+    "syntax error": lambda tx: tx.put(ROWS, KEY, condition="a != b"),
+    "an empty string": lambda tx: tx.check(ROWS, KEY, condition=""),
+    "cannot define its placeholders": lambda tx: tx.delete(ROWS, KEY, condition="n = :v"),
+    "condition: of type bool": lambda tx: tx.put(ROWS, KEY, condition=True),
+    "two meanings": lambda tx: tx.update(
+        ROWS, KEY, "SET n = :v", values={":v": 1}, condition=Condition(expression="n < :v", values={":v": 2})
+    ),
+    "table: of type str": lambda tx: tx.put("rows", KEY),
+    "its name is empty": lambda tx: tx.get(Table("", partition_key="pk"), KEY),
+}
+
+
+def skipping(write, tx):
+    """Write one item, and skip another after its error, in a thread that doesn't inherit the handler's context."""
+    tx.put(ROWS, {"pk": "good"})
+    with suppress(TransactionLimit), ThreadPoolExecutor(1) as pool:
+        pool.submit(Context().run, write, tx).result()
+
+
+@pytest.mark.parametrize("problem", MISTAKES)
+@pytest.mark.parametrize("is_load", [False, True])
+def test_a_mistake_that_would_skip_every_item_fails_the_attempt_even_if_it_is_caught(problem, is_load):
+    def handle(_, tx):
+        skipping(MISTAKES[problem], tx)
+
+    result = run((lambda _, tx: tx.load([1], handle)) if is_load else handle, max_attempts=1)
+    assert (result.dead_lettered, result.rows(ROWS)) == ("HandlerFailed", [])
+    assert problem in str(result.error)
+
+
+def test_an_outbox_transaction_does_not_commit_after_a_caught_invalid_expression():
+    outbox = InMemoryOutbox()
+    with pytest.raises(TransactionLimit, match="reserved word"), outbox.transaction() as tx:
+        skipping(MISTAKES["reserved word"], tx)
+    assert outbox.writes == []
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        lambda tx: tx.update(ROWS, KEY, "ADD n :v", values={":v": None}),
+        lambda tx: tx.update(ROWS, KEY, "DELETE tags :v", values={":v": "red"}),
+        lambda tx: tx.update(ROWS, KEY, "SET n = :v", values={":v": "x" * 500_000}),
+        lambda tx: tx.update(ROWS, KEY, "SET n = :v", values={":v": float("nan")}),
+        lambda tx: tx.put(ROWS, KEY, condition=Condition(expression="n < :v", values={":v": float("nan")})),
+        lambda tx: tx.put(ROWS, {"n": 1}),
+    ],
+)
+def test_a_handler_can_skip_an_item_with_a_bad_value(write):
+    assert run(lambda _, tx: skipping(write, tx), max_attempts=1).rows(ROWS) == [{"pk": "good"}]
 
 
 def test_a_class_that_can_never_be_stored_fails_the_attempt_even_if_its_error_is_caught():
