@@ -92,6 +92,20 @@ def names(rows):
     return [one.message_id for one in rows]
 
 
+@pytest.mark.parametrize("header", ["Root=1-2-3;Sampled=1;{}", "Root=1-2-3;{};Sampled=1"])
+def test_a_delayed_event_continues_the_trace_but_not_lambdas_loop_count(world, header):
+    header = header.format("Lineage=15:a87bd80c:0")
+    outbox = world.outbox()
+    with outbox.transaction() as tx:
+        for name, deliver_at in (("now", None), ("later", world.after(HOUR))):
+            event = event_of(name, group="g" if world.fifo else None)
+            outbox.stage(event, tx, deliver_at=deliver_at, trace_header=header)
+    sweep(world, after=60)
+    sweep(world, after=HOUR)
+    sent = [one.message.trace_header for one in world.queue.messages(world.queue_url)]
+    assert sent == [header, "Root=1-2-3;Sampled=1"]
+
+
 def test_events_are_sent_once_when_they_are_due_and_their_wait_is_neither_lag_nor_age(world):
     stage(world, "month", delay=30 * DAY)
     stage(world, "day", delay=DAY)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 import threading
 from collections.abc import Collection, Mapping
 from dataclasses import replace
@@ -15,6 +16,9 @@ from claim_check.outbox.rows import OutboxRow
 from claim_check.spec import tables
 
 _MICROSECONDS: Final = 1_000_000
+
+_LOOP_COUNTER: Final = re.compile(";Lineage=[^;]*")
+"""The part of a trace header with which Lambda stops a chain of about 16 invocations, such as a recurring reminder."""
 
 
 class Delays:
@@ -64,6 +68,7 @@ class Delays:
 
     def scheduled(self, row: OutboxRow, due_at: float) -> OutboxRow:
         """Return a row as a scheduled one. Staging times order rows that are due together, so no two are equal."""
+        row = replace(row, trace_header=row.trace_header and _LOOP_COUNTER.sub("", row.trace_header))
         with self._lock:
             self._last_staged = max(self._last_staged + 1, round(row.staged_at * _MICROSECONDS))
             return replace(row, state="SCHEDULED", due_at=due_at, staged_at=self._last_staged / _MICROSECONDS)
