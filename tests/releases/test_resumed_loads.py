@@ -1,4 +1,4 @@
-"""A load that release 0.21 left unfinished either resumes, or stops with an error whose advice finishes it."""
+"""A load that an earlier release left unfinished either resumes, or stops with an error whose advice finishes it."""
 
 import json
 import os
@@ -13,7 +13,7 @@ import pytest
 from typer.testing import CliRunner
 from typing_extensions import TypeAliasType
 
-from claim_check import Event
+from claim_check import Event, FileFormat
 from claim_check.aws import wiring
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.settings import ConsumerSettings
@@ -30,9 +30,8 @@ ONES = dict.fromkeys("abcdefgh", 1)
 PREVIOUS_HANDLER = f"""
 import json, os, sys, warnings
 from dataclasses import make_dataclass
-from claim_check import Table
+from claim_check import FileFormat, Table
 from claim_check.aws import wiring
-from claim_check.consume.row_rules import current_rules
 from claim_check.settings import ConsumerSettings
 
 event, options = map(json.loads, sys.argv[1:])
@@ -52,8 +51,10 @@ def handle(message, tx):
         message._deadline.stopping = len(saved) == options.get("pauses_after")
 
     if "rules_of" in options:
+        from claim_check.consume.row_rules import current_rules
         current_rules().release = options["rules_of"]
-    rows = message.rows(Row, max_rejects=1)
+    stated = FileFormat(**options.get("format", {{}}))
+    rows = message.rows(Row, max_rejects=1, encoding=options.get("encoding"), format=stated)
     if options.get("loops"):
         with warnings.catch_warnings(action="ignore"):
             for row in tx.resumable(rows):
@@ -64,7 +65,7 @@ def handle(message, tx):
 consumer = wiring.consumer(ConsumerSettings.from_environment(os.environ), handler=handle)
 print(json.dumps(consumer.handle_lambda(event, remaining_seconds=60)))
 """
-"""Runs on 0.21, which can also read a file as an older release did, and so begin that release's load."""
+"""Runs on 0.23, and on 0.21, which can also read a file as an older release did, and so begin that release's load."""
 
 
 @dataclass
@@ -83,27 +84,30 @@ class Upgrade:
 
     def __init__(self, pipeline, releases):
         self.pipeline = pipeline
+        self.previous = "0.21"
         self.model = Row
+        self.format = None
         self._releases = releases
 
-    def begin(self, amounts, **options):
-        """Let 0.21 load the first rows of a file, and pause."""
+    def begin(self, amounts, *, saved_as="utf-8", **options):
+        """Let the previous release load the first rows of a file, and pause."""
         text = "name,amount\n" + "".join(f'{name},"{amount}"\n' for name, amount in amounts.items())
-        self.pipeline.publish(Event(EVENT_TYPE, tenant_id=TENANT, message_id="file", payload=text.encode()))
+        self.pipeline.publish(Event(EVENT_TYPE, tenant_id=TENANT, message_id="file", payload=text.encode(saved_as)))
         self.run_previous(pauses_after=COMMITTED, **options)
         assert unfinished_row(self.pipeline).position.items == len(self.stored()) == COMMITTED
 
     def run_previous(self, **options):
         def handle_lambda(event, **_):
             variables = self.pipeline.variables(handler="orders:handle")
-            printed = self._releases.run("0.21", variables, PREVIOUS_HANDLER, json.dumps(event), json.dumps(options))
+            arguments = json.dumps(event), json.dumps(options)
+            printed = self._releases.run(self.previous, variables, PREVIOUS_HANDLER, *arguments)
             return json.loads(printed.splitlines()[-1])
 
         self.pipeline._deliver(SimpleNamespace(handle_lambda=handle_lambda))
 
     def run_current(self):
         def handle(message, tx):
-            tx.load(message.rows(self.model, max_rejects=1), save)
+            tx.load(message.rows(self.model, max_rejects=1, format=self.format), save)
 
         self.pipeline._deliver(
             self.pipeline.wired(wiring.consumer, ConsumerSettings, {"max_attempts": 1}, handler=handle)
@@ -172,6 +176,27 @@ def test_a_load_does_not_read_the_rest_of_an_aliased_column_in_another_way(upgra
     assert "deploy the previous version" in upgrade.error_of_current()
     upgrade.redrive(lambda: upgrade.run_previous(has_alias=True))
     upgrade.assert_finished(ONES)
+
+
+ACCENTED = {"Zoë": 1, **ONES, "René": 2}
+
+
+@pytest.mark.parametrize("saved_as, stated", [("cp1252", {}), ("cp1252", {"decimal": "."}), ("utf-8-sig", {})])
+def test_a_load_resumes_after_its_encoding_has_moved_into_the_format(upgrade, saved_as, stated):
+    upgrade.previous = "0.23"
+    upgrade.begin(ACCENTED, saved_as=saved_as, encoding="cp1252", format=stated)
+    upgrade.format = FileFormat(encoding="cp1252", **stated)
+    upgrade.run_current()
+    upgrade.assert_finished(ACCENTED)
+
+
+def test_a_load_stops_if_its_committed_rows_were_read_as_utf8_despite_a_code_page(upgrade):
+    upgrade.previous = "0.23"
+    upgrade.begin(ACCENTED, encoding="cp1252")
+    upgrade.format = FileFormat(encoding="cp1252")
+    assert "deploy the previous version" in upgrade.error_of_current()
+    upgrade.redrive(lambda: upgrade.run_previous(encoding="cp1252"))
+    upgrade.assert_finished(ACCENTED)
 
 
 @pytest.mark.parametrize("first, digest", [("1", ""), ("1e+08", "loop-")])

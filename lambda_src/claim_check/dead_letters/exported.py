@@ -14,8 +14,9 @@ from typing import Any, Final
 from claim_check.errors import InvalidEnvelope, InvalidSetting
 from claim_check.ingest.events import ObjectChange, ObjectKey
 from claim_check.messages.envelope import Envelope
-from claim_check.messages.envelope_codec import from_document, header
+from claim_check.messages.envelope_codec import FROM_BYTES, from_document, header
 from claim_check.messages.payload_kinds import (
+    BytesInline,
     Claim,
     Inline,
     Payload,
@@ -139,7 +140,8 @@ def _payload_document(payload: Payload) -> dict[str, Any]:
         "contentLength": payload.content_length,
     }
     if isinstance(payload, Inline):
-        return {"delivery": "inline", **document}
+        mark = {FROM_BYTES: True} if type(payload) is BytesInline else {}
+        return {"delivery": "inline", **document, **mark}
     document |= {"bucket": payload.bucket, "key": payload.key}
     if isinstance(payload, Claim):
         document |= {"versionId": payload.version_id, "sha256": payload.sha256}
@@ -152,7 +154,9 @@ def _payload(document: Mapping[str, Any], folder: Path) -> Payload:
     content_type = document["contentType"]
     if document["delivery"] == "inline":
         if document["verified"]:
-            return inline_of((folder / PAYLOAD_FILE).read_bytes(), content_type)
+            inline = inline_of((folder / PAYLOAD_FILE).read_bytes(), content_type)
+            was_string = type(inline) is BytesInline and FROM_BYTES not in document
+            return Inline(content_type=content_type, body=inline.body) if was_string else inline
         body = (folder / UNVERIFIED_PAYLOAD_FILE).read_bytes().decode()
         return UnverifiedInline(content_type=content_type, body=body)
     if document["verified"] and "etag" not in document:

@@ -204,7 +204,7 @@ class Message:
         ZIP, Excel, or Parquet. A charset means what it does in a browser, so ``ISO-8859-1`` is windows-1252.
 
         Args:
-            encoding: The encoding to use if the payload isn't recognizably Unicode. Defaults to the content type's
+            encoding: The payload's encoding, unless it has a byte order mark. Defaults to the content type's
                 ``charset``, or UTF-8 if it has none.
             errors: How to handle invalid bytes, as in Python's built-in ``open``. Pass ``"replace"`` to accept them.
 
@@ -241,7 +241,7 @@ class Message:
         It treats charsets and binary formats as `open_text` does.
 
         Args:
-            encoding: The encoding to use if the payload isn't recognizably Unicode. Defaults to the content type's
+            encoding: The payload's encoding, unless it has a byte order mark. Defaults to the content type's
                 ``charset``, or UTF-8 if it has none.
             errors: How to handle invalid bytes, as in Python's built-in ``open``. Pass ``"replace"`` to accept them.
 
@@ -295,25 +295,17 @@ class Message:
 
     @overload
     def rows(
-        self, model: None = None, max_rejects: int = 0, *, encoding: str | None = None, format: FileFormat | None = None
+        self, model: None = None, max_rejects: int = 0, *, format: FileFormat | None = None
     ) -> Rows[dict[str, Any]]: ...
 
     @overload
-    def rows(
-        self,
-        model: type[_Model],
-        max_rejects: int = 0,
-        *,
-        encoding: str | None = None,
-        format: FileFormat | None = None,
-    ) -> Rows[_Model]: ...
+    def rows(self, model: type[_Model], max_rejects: int = 0, *, format: FileFormat | None = None) -> Rows[_Model]: ...
 
     def rows(
         self,
         model: type[_Model] | None = None,
         max_rejects: int = 0,
         *,
-        encoding: str | None = None,
         format: FileFormat | None = None,  # noqa: A002 - clearest name for callers
     ) -> Rows[Any]:
         """Read the rows of a CSV or JSON Lines file, plain or gzipped, in constant memory.
@@ -335,8 +327,6 @@ class Message:
                 case, spaces, hyphens, and underscores. Without a model, each row is a dict, and a CSV column named
                 ``Order ID`` gets the key ``order_id``.
             max_rejects: How many invalid rows to skip before the whole file fails.
-            encoding: The encoding to use if the file isn't recognizably Unicode, such as ``windows-1252``. Defaults to
-                the content type's ``charset``, or UTF-8 if it has none.
             format: What you know about the file, as a `FileFormat`. The rest is detected, and a warning is logged if
                 any values depend on a guess.
 
@@ -349,11 +339,11 @@ class Message:
             InvalidPayload: The file is malformed or ambiguous, a row is longer than 1,048,576 characters, or more than
                 ``max_rejects`` rows are invalid. In that case, the error has ``rejects`` too.
             PayloadTooLarge: The payload doesn't fit in temporary storage, or its invalid rows don't fit in memory.
-            InvalidSetting: The model or one of its field types isn't supported, the format's columns don't fit the
-                model, or the encoding is unknown.
+            InvalidSetting: The model or one of its field types isn't supported, or the format's columns don't fit the
+                model.
         """
         payload = payload_of(self._readable())
-        rows = read_rows(payload, model, max_rejects, encoding, format, warn=self.logger.warning)
+        rows = read_rows(payload, model, max_rejects, format, warn=self.logger.warning)
         if rejects := rows.rejects:
             text = "rows() skipped %d of %d rows as invalid, starting at line %d. The reasons are in rows.rejects"
             self.logger.info(text, len(rejects), len(rejects) + len(rows), rejects[0].line)

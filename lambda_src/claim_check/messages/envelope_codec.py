@@ -26,6 +26,7 @@ from claim_check.messages.json_fields import (
 from claim_check.messages.payload_kinds import (
     UNCOMPRESSED_LENGTH,
     BinaryInline,
+    BytesInline,
     Inline,
     Payload,
     PinnedClaim,
@@ -46,6 +47,9 @@ from claim_check.spec.wire_format import (
 _BINARY_BODY: Final = "bodyBase64"
 """The field in which a consumer stores a `BinaryInline` for reruns and operators. It isn't part of the wire format."""
 
+FROM_BYTES: Final = "fromBytes"
+"""The field that marks a `BytesInline` whose ``body`` is stored as a string. It isn't part of the wire format."""
+
 _PINNED_ETAG: Final = "pinnedEtag"
 """The field that a `PinnedClaim` has instead of ``sha256``. It isn't part of the wire format."""
 
@@ -59,7 +63,7 @@ _HEADER_FIELDS: Final = frozenset(
 
 _PAYLOAD_FIELDS: Final = frozenset(
     {"bucket", "key", "versionId", "contentType", "contentLength", "sha256", "compression", "body"}
-    | {UNCOMPRESSED_LENGTH, QUOTED_SHA256, _BINARY_BODY, _PINNED_ETAG}
+    | {UNCOMPRESSED_LENGTH, QUOTED_SHA256, _BINARY_BODY, FROM_BYTES, _PINNED_ETAG}
 )
 
 
@@ -106,7 +110,8 @@ def payload_document(payload: Payload) -> dict[str, Any]:
         raise TypeError("an unverified claim has no envelope, because its checksum is unknown")
     if isinstance(payload, Inline):
         name = _BINARY_BODY if isinstance(payload, BinaryInline) else "body"
-        return {"inline": {"contentType": payload.content_type, name: payload.body}}
+        mark = {FROM_BYTES: True} if type(payload) is BytesInline else {}
+        return {"inline": {"contentType": payload.content_type, name: payload.body, **mark}}
     if isinstance(payload, QuotedClaim):
         return {"payloadRef": to_reference(payload) | {QUOTED_SHA256: payload.quoted_sha256}}
     return {"payloadRef": to_reference(payload)}
@@ -142,7 +147,7 @@ def decode(body: str) -> Envelope:
 def from_document(document: Any, *, binary: bool = False) -> Envelope:
     """Convert a parsed body to an envelope. Raises the same errors as `decode`.
 
-    With ``binary``, it also accepts the internal payload forms that no producer writes: `BinaryInline`, `PinnedClaim`,
+    With ``binary``, it also accepts the internal payload forms that no producer writes: `BytesInline`, `PinnedClaim`,
     and `QuotedClaim`.
     """
     if not isinstance(document, dict):
@@ -206,7 +211,8 @@ def _payload(document: Mapping[str, Any], *, binary: bool, compressed: bool) -> 
         fields = checked_object(inline, "inline")
         if binary and _BINARY_BODY in fields:
             return _binary_inline(fields)
-        return Inline(content_type=text_field(fields, "contentType"), body=checked_unicode(fields.get("body"), "body"))
+        kind = BytesInline if binary and FROM_BYTES in fields else Inline
+        return kind(content_type=text_field(fields, "contentType"), body=checked_unicode(fields.get("body"), "body"))
     if binary and is_pinned_reference(reference):
         return _pinned_claim(checked_object(reference, "payloadRef"))
     fields = checked_object(reference, "payloadRef")

@@ -174,7 +174,13 @@ class SentInline(Inline):
         raise AttributeError(name)
 
 
-class BinaryInline(Inline):
+class BytesInline(Inline):
+    """An inline payload that another producer sent as bytes. Unlike a string, it's decoded as its ``charset`` says."""
+
+    __slots__ = ()
+
+
+class BinaryInline(BytesInline):
     """An inline payload whose bytes aren't valid UTF-8, so its ``body`` is Base64. Only other producers send these."""
 
     __slots__ = ()
@@ -187,7 +193,7 @@ class BinaryInline(Inline):
 
 def inline_of(content: bytes, content_type: str) -> Inline:
     try:
-        return Inline(content_type=content_type, body=content.decode())
+        return BytesInline(content_type=content_type, body=content.decode())
     except UnicodeDecodeError:
         return BinaryInline(content_type=content_type, body=binascii.b2a_base64(content, newline=False).decode())
 

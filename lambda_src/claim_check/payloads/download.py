@@ -10,12 +10,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import ChecksumMismatch, Unavailable
+from claim_check.messages.payload_kinds import BytesInline, Inline
 from claim_check.payloads import checksums
 from claim_check.payloads.objects import can_idle
 from claim_check.spec.limits import MIB
 
 if TYPE_CHECKING:
-    from claim_check.messages.payload_kinds import Inline
     from claim_check.payloads.checksums import Checksum
     from claim_check.payloads.objects import ByteStream
 
@@ -36,6 +36,7 @@ class Download:
         position: The number of bytes read in the current pass.
         verified: Whether the current pass is complete, and the length and SHA-256 (or S3's checksum) matched.
         sha256: The content's SHA-256 in hexadecimal, or None until a pass is complete.
+        was_string: Whether the payload arrived as a string, so that its bytes are this library's own UTF-8.
         waiting: Wraps each read, which may wait for the network.
     """
 
@@ -55,6 +56,7 @@ class Download:
         """
         self.length = length
         self.sha256: str | None = None
+        self.was_string = False
         self._expected = sha256
         self._checksum = checksum
         self._fetch_again = fetch_again
@@ -68,7 +70,9 @@ class Download:
     def of(inline: Inline) -> Download:
         """Serve an inline payload as if it were downloaded."""
         body = partial(io.BytesIO, inline.content)
-        return Download(body(), length=inline.content_length, sha256=inline.sha256, fetch_again=body)
+        download = Download(body(), length=inline.content_length, sha256=inline.sha256, fetch_again=body)
+        download.was_string = not isinstance(inline, BytesInline)
+        return download
 
     @property
     def can_restart(self) -> bool:

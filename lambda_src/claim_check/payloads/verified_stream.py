@@ -6,6 +6,7 @@ import errno
 import io
 import os
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, overload
 
 from claim_check.errors import InvalidSetting
@@ -96,7 +97,7 @@ class VerifiedStream(io.BufferedReader):
         payload = self._payload
         # A stream that can't be read twice keeps only its first piece.
         content = open_stream(payload) if payload.seekable else io.BytesIO(payload.read_at(0, CHUNK_BYTES))
-        decoding = text.choose_decoding(content, payload.content_type, encoding, errors)
+        decoding = text.decoding_of(payload, content, encoding, errors)
         return text.open_text(_Cursor(payload), decoding, buffer_size=_buffer_size(payload))
 
     def text(self, encoding: str | None = None, *, errors: str = "strict") -> str:
@@ -122,29 +123,21 @@ class VerifiedStream(io.BufferedReader):
 
     @overload
     def rows(
-        self, model: None = None, max_rejects: int = 0, *, encoding: str | None = None, format: FileFormat | None = None
+        self, model: None = None, max_rejects: int = 0, *, format: FileFormat | None = None
     ) -> Rows[dict[str, Any]]: ...
 
     @overload
-    def rows(
-        self,
-        model: type[_Model],
-        max_rejects: int = 0,
-        *,
-        encoding: str | None = None,
-        format: FileFormat | None = None,
-    ) -> Rows[_Model]: ...
+    def rows(self, model: type[_Model], max_rejects: int = 0, *, format: FileFormat | None = None) -> Rows[_Model]: ...
 
     def rows(
         self,
         model: type[_Model] | None = None,
         max_rejects: int = 0,
         *,
-        encoding: str | None = None,
         format: FileFormat | None = None,  # noqa: A002 - the natural name
     ) -> Rows[Any]:
         """Read the rows of a CSV or JSON Lines file, in the given ``format`` if there is one. See `Message.rows`."""
-        return read_rows(self._payload, model, max_rejects, encoding, format, warn=_log_warning)
+        return read_rows(self._payload, model, max_rejects, format, warn=_log_warning)
 
     def finish(self) -> None:
         """Read and verify the rest of the payload, then close the stream. This works even after `close`."""
@@ -170,7 +163,6 @@ def read_rows(
     payload: Payload,
     model: type[_Model] | None,
     max_rejects: int,
-    encoding: str | None,
     file_format: FileFormat | None,
     *,
     warn: Callable[[str], None],
@@ -179,7 +171,7 @@ def read_rows(
     from claim_check.rows.reader import Rows  # shortens the cold start of other handlers
     from claim_check.rows.text_file import TextFile
 
-    return Rows(lambda: TextFile(payload, lambda: _Cursor(payload), encoding), model, max_rejects, file_format, warn)
+    return Rows(partial(TextFile, payload, lambda: _Cursor(payload)), model, max_rejects, file_format, warn)
 
 
 def _log_warning(warning: str) -> None:

@@ -25,6 +25,7 @@ These formats only lack something, so the current decoder reads them without a c
     Up to 0.3     Kept messages without their attributes               inbox.message_attributes
     Up to 0.6     Inbox rows of dead letters without a copy            inbox.kept_messages
     Up to 0.6     Webhook endpoints without tenantInId                 webhooks.endpoints
+    Up to 0.23    Inline payloads without fromBytes, taken as strings  messages.envelope_codec
     0.2           PostgreSQL schema 1, which lacks two indexes         sql.migrations
 
 A claim that arrives as a JSON string also keeps the fingerprint and the tenant that releases up to 0.3 stored for it.

@@ -738,7 +738,11 @@ def replace_(
     tenant: Annotated[str | None, typer.Option(help="The event's tenant, if others may use the same ID.")] = None,
     dry_run: DryRun = True,
     content_type: Annotated[
-        str | None, typer.Option(help="Media type. Default: the event's, unless the file's extension implies another.")
+        str | None,
+        typer.Option(
+            help="Media type. Default: the event's, unless the file's extension implies another. Required if the "
+            "event's has a charset other than UTF-8."
+        ),
     ] = None,
     settle: Annotated[float, _age("How long to wait for the outcome.")] = cast("float", "2m"),
     target: ConsumerTarget,

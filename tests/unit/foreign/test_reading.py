@@ -10,7 +10,7 @@ from uuid import UUID
 
 import pytest
 
-from claim_check import Claim, ForeignMessages, InvalidEvent, InvalidSetting, PermanentError, Table
+from claim_check import Claim, FileFormat, ForeignMessages, InvalidEvent, InvalidSetting, PermanentError, Table
 from claim_check.errors import ErrorCode, InvalidEnvelope
 from claim_check.foreign import Decoded, extended_client
 from claim_check.messages.envelope_codec import decode, encode, from_document, to_document
@@ -115,6 +115,34 @@ def test_a_rejected_message_logs_its_error_code_and_field(document, code, field)
     run = Run(document)
     assert (run.payloads, run.codes) == ([], [code])
     assert field in run.log
+
+
+NAMES = "name\nJOSÉ\u2019S\n"  # in windows-1252, this is valid UTF-8 too
+LABELED = "text/csv; charset=windows-1252"
+
+
+@pytest.mark.parametrize("content_type, encoding", [(LABELED, None), ("text/csv", "cp1252")])
+@pytest.mark.parametrize("form", ["data", "data_base64", "plain body", "decoded string", "decoded bytes"])
+def test_an_encoding_applies_to_a_payload_of_bytes_but_not_to_a_string(form, content_type, encoding):
+    content = NAMES.encode("cp1252" if form in {"data_base64", "decoded bytes"} else "utf-8")
+    body = NAMES
+    options = {}
+    if form.startswith("data"):
+        data = NAMES if form == "data" else base64.b64encode(content).decode()
+        body = json.dumps(CLOUD_EVENT | {"datacontenttype": content_type, form: data})
+    elif form.startswith("decoded"):
+        decoded = Decoded(message_id="1", payload=content if form == "decoded bytes" else NAMES)
+        options = {"decoder": lambda _: decoded}
+    seen = []
+
+    def handle(message, _tx):
+        (row,) = message.rows(format=FileFormat(encoding=encoding))
+        seen.extend([message.read(), message.text(encoding), message.open_text(encoding).read(), row])
+
+    world = ForeignWorld(foreign=replace(FOREIGN, content_type=content_type, detect_formats=True))
+    world.send_body(body)
+    world.settle(lambda: world.consumer(handle, **options))
+    assert seen == [content, NAMES, NAMES, {"name": "JOSÉ\u2019S"}]
 
 
 def test_cloud_event_data_keeps_its_exact_json_text():

@@ -15,7 +15,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check import DeadlineExceeded, InvalidPayload, InvalidSetting, VerifiedStream
+from claim_check import DeadlineExceeded, FileFormat, InvalidPayload, InvalidSetting, VerifiedStream
 from claim_check.errors import ErrorCode
 from claim_check.rows import text_file
 from claim_check.rows.models import column_key
@@ -176,31 +176,33 @@ NAMES = "name\nZoë\n„Fuß“ 5 €\n"
 
 
 @pytest.mark.parametrize("compress", [bytes, gzip.compress])
-@pytest.mark.parametrize("saved_as", ["windows-1252", "utf-8", "utf-8-sig", "utf-16"])
-def test_the_encoding_applies_only_to_a_file_that_is_not_unicode(saved_as, compress):
-    seen = []
-    run(lambda message, _: seen.extend(message.rows(encoding="windows-1252")), compress(NAMES.encode(saved_as)))
-    assert seen == [{"name": "Zoë"}, {"name": "„Fuß“ 5 €"}]
+@pytest.mark.parametrize("saved_as", ["windows-1252", "utf-8-sig", "utf-16"])
+def test_the_encoding_applies_only_to_a_file_without_a_bom(saved_as, compress):
+    rows = read(compress(NAMES.encode(saved_as)), format=FileFormat(encoding="windows-1252"))
+    assert rows == [{"name": "Zoë"}, {"name": "„Fuß“ 5 €"}]
 
 
 @pytest.mark.parametrize("encoding", ["shift_jis", "iso-2022-jp", "utf-16-le"])
 def test_a_multibyte_encoding_can_be_read(encoding):
-    assert read("name\n東京\n".encode(encoding), encoding=encoding) == [{"name": "東京"}]
+    assert read("name\n東京\n".encode(encoding), format=FileFormat(encoding=encoding)) == [{"name": "東京"}]
 
 
-def test_a_file_in_two_encodings_is_invalid():
-    content = "name\nZoë\n".encode() + "René\n".encode("windows-1252")
-    assert "line 2 is UTF-8, but line 3 is not" in error_of(content, encoding="windows-1252")
+@pytest.mark.parametrize("stated, mark", [({}, ""), ({"decimal": ","}, "FileFormat(decimal=',')")])
+def test_the_encoding_is_no_part_of_the_format_that_a_load_stores(stated, mark):
+    with opened(NAMES) as stream:
+        assert stream.rows(format=FileFormat(encoding="utf-8", **stated)).__claim_check_format__() == mark
 
 
-def test_the_error_for_invalid_bytes_suggests_the_encoding_argument():
-    assert "pass encoding= to rows()" in error_of(NAMES.encode("windows-1252"))
+def test_invalid_bytes_are_read_once_the_format_has_an_encoding_as_advised():
+    content = NAMES.encode("windows-1252")
+    assert "pass format=FileFormat(encoding=…) to rows()" in error_of(content)
+    assert read(content, format=FileFormat(encoding="windows-1252")) == read(NAMES)
 
 
-@pytest.mark.parametrize("encoding", ["ansi-x", "zlib", 1252])
+@pytest.mark.parametrize("encoding", ["ansi-x", "zlib", "undefined", "", 1252])
 def test_an_unknown_encoding_raises_invalid_setting(encoding):
     with pytest.raises(InvalidSetting, match="encoding is"):
-        read(NAMES, encoding=encoding)
+        FileFormat(encoding=encoding)
 
 
 # --- Costly inputs ----------------------------------------------------------------------------------------------------

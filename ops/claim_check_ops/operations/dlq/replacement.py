@@ -14,7 +14,6 @@ always safe to run the command again.
 
 from __future__ import annotations
 
-import codecs
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -43,8 +42,7 @@ from claim_check.messages.delivery import Delivery, OutgoingMessage
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import payload_document, to_document
 from claim_check.messages.json_fields import dump
-from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim, compression_of, required_etag
-from claim_check.payloads.download import CHUNK_BYTES
+from claim_check.messages.payload_kinds import BytesInline, Claim, Inline, PinnedClaim, compression_of, required_etag
 from claim_check.payloads.source import PayloadSource, json_text, opened
 from claim_check.payloads.text import charset_of, declared_decoding
 from claim_check.payloads.writer import PayloadWriter
@@ -207,10 +205,7 @@ class Replacement:
         )
         with opened(file, max_bytes=dlq.settings.max_payload_bytes, part_size=writer.part_size) as source:
             new_type = content_type or _content_type(dlq, old, file, source)
-            replacement = cls(dlq, messages, source, old=old, content_type=new_type, writer=writer)
-            if not content_type and not replacement.is_received:
-                replacement.warnings += _charset_warnings(source, new_type)
-            yield replacement
+            yield cls(dlq, messages, source, old=old, content_type=new_type, writer=writer)
 
     def _is_received(self, now: float) -> bool:
         has_file = self.row.event_fingerprint == self.new.fingerprint
@@ -373,8 +368,10 @@ class Replacement:
 
 
 def _content_type(dlq: DeadLetterQueue, old: Envelope, file: Path, source: PayloadSource) -> str:
+    """Return the new file's type. Raise if it would inherit a charset that may garble it."""
     payload = old.payload
-    if isinstance(payload, Claim | Inline) and payload.sha256 == source.sha256:
+    is_same = isinstance(payload, Claim | Inline) and payload.sha256 == source.sha256
+    if is_same and isinstance(payload, Claim | BytesInline):  # a string's charset doesn't describe its bytes
         return payload.content_type
     old_type = payload.content_type
     if isinstance(payload, PinnedClaim):  # the charset is recorded only on the object
@@ -384,7 +381,10 @@ def _content_type(dlq: DeadLetterQueue, old: Envelope, file: Path, source: Paylo
             )
             if stored is not None and (charset := charset_of(stored.content_type)):
                 old_type += f"; charset={charset}"
-    return content_type_for(file.name, old_type)
+    new_type = old_type if is_same else content_type_for(file.name, old_type)
+    if declared_decoding(new_type).encoding != "utf-8":
+        raise _cannot(Obstacle.UNKNOWN_CHARSET, charset=charset_of(new_type), media_type=new_type.partition(";")[0])
+    return new_type
 
 
 @contextmanager
@@ -554,26 +554,6 @@ def _warnings_for(
         yield warning
     if not dlq.settings.keep_messages and _note_for(message.delivery, old, bucket=dlq.settings.bucket):
         yield Note(Caution.ORIGINAL_FORGOTTEN)
-
-
-def _charset_warnings(source: PayloadSource, inherited_type: str) -> Iterator[Note[Caution]]:
-    """Warn if the old file's charset may garble the new file. Don't relabel it: other text can be valid UTF-8 too."""
-    encoding = declared_decoding(inherited_type).encoding
-    if encoding != "utf-8" and _looks_like_unmarked_utf8(source, rather_than=encoding):
-        media_type = inherited_type.partition(";")[0]
-        yield Note(Caution.LOOKS_LIKE_UTF8, charset=charset_of(inherited_type), media_type=media_type)
-
-
-def _looks_like_unmarked_utf8(source: PayloadSource, *, rather_than: str) -> bool:
-    """Return whether a file is UTF-8 that another encoding would misread. A byte order mark overrides a charset."""
-    pieces = (source.read_at(position, CHUNK_BYTES) for position in range(0, source.content_length, CHUNK_BYTES))
-    try:
-        characters = sum(map(len, codecs.iterdecode(pieces, "utf-8")))
-    except UnicodeDecodeError:
-        return False
-    start = source.read_at(0, CHUNK_BYTES)
-    lacks_wide_characters = rather_than.startswith(("utf-16", "utf-32")) and b"\0" not in start
-    return (characters < source.content_length or lacks_wide_characters) and not start.startswith(codecs.BOM_UTF8)
 
 
 def _newer_upload(dlq: DeadLetterQueue, dropped: PinnedClaim, old: Envelope) -> Note[Caution] | None:

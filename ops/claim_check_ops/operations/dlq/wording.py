@@ -332,6 +332,13 @@ class Obstacle(Code):
         "the new one has {size:,} bytes, and the consumer accepts up to {limit:,}",
         "raise max_payload and deploy. Don't split the file, because its first part would complete the event",
     )
+    UNKNOWN_CHARSET = (
+        "the old one has the charset {charset}, which would garble a new one in another encoding",
+        (
+            'add --content-type "{media_type}; charset=utf-8" if you saved the new file as UTF-8, or --content-type '
+            '"{media_type}; charset={charset}" if you saved it in that encoding'
+        ),
+    )
     UNSUPPORTED_TYPE = "its type is {content_type}, and the consumer accepts {accepted}", "pass --content-type"
     WOULD_BE_REJECTED = "the consumer would reject the new message ({error})", "change its settings, and deploy"
     ROLE_DENIED = (
@@ -374,8 +381,4 @@ class Caution(Code):
     ORIGINAL_FORGOTTEN = (
         "This consumer has keep_messages=False, so `find` and `erase` will no longer know the sender's original "
         "object. `{run[dlq show ID --reveal]}` prints its key until you replace the file."
-    )
-    LOOKS_LIKE_UTF8 = (
-        "The new file looks like UTF-8, but keeps the old file's charset, {charset}. If you saved it as UTF-8, add "
-        '--content-type "{media_type}; charset=utf-8", or its text will be garbled.'
     )

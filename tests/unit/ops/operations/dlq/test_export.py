@@ -117,6 +117,19 @@ def test_a_binary_payload_that_traveled_in_its_message_can_be_replayed(command):
     assert seen == [b"\x89PNG"]
 
 
+@pytest.mark.parametrize("data", [{"data": "JOSÉ\u2019S"}, {"data_base64": "Sk9TyZJT"}], ids=["string", "bytes"])
+def test_an_exported_payload_is_decoded_as_it_was_in_its_message(command, data):
+    world = command.world
+    world.foreign = replace(FOREIGN, event_type=None, buckets=(), allow_unverified=False)
+    event = {"specversion": "1.0", "id": "1", "source": "erp", "type": FOREIGN.event_type, **data}
+    identity = world.send_body(json.dumps(event | {"datacontenttype": "text/plain; charset=windows-1252"}))
+    world.settle(lambda: world.consumer(broken, foreign=world.foreign))
+    command.run("export", identity, "case")
+    seen = []
+    run_exported(lambda message, _: seen.append(message.text()), "case")
+    assert seen == ["JOSÉ\u2019S"]
+
+
 def test_the_documented_example_reproduces_a_handler_error_from_an_exported_message(command):
     example = load("debugging/reproduce.py")
     dead(command.world, identity="order-17")

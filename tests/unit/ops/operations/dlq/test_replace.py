@@ -68,29 +68,33 @@ def metadata(message):
 # --- The command ----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    "charset, name, encoding, warns",
-    [
-        ("windows-1252", "Müller", "utf-8", True),
-        ("windows-1252", "Müller", "utf-8-sig", False),
-        ("windows-1252", "Müller", "cp1252", False),
-        ("windows-1252", "Meyer", "utf-8", False),
-        ("utf-16", "Meyer", "utf-8", True),
-        ("utf-16", "Meyer", "utf-16", False),
-        ("utf-16", "Meyer", "utf-16-le", False),
-    ],
-)
-def test_a_correction_in_another_charset_is_read_properly_if_you_follow_the_warning(
-    world, run, *, charset, name, encoding, warns
+@pytest.mark.parametrize("charset", ["windows-1252", "utf-16"])
+@pytest.mark.parametrize("is_utf8", [True, False])
+@pytest.mark.parametrize("is_dropped", [True, False])
+def test_a_correction_does_not_inherit_a_charset_and_is_read_as_advised(
+    world, tmp_path, *, charset, is_utf8, is_dropped
 ):
-    world.die(world.send(world.envelope(b"name", identity="file", content_type=f"text/csv; charset={charset}")))
+    content_type = f"text/csv; charset={charset}"
+    if is_dropped:
+        world = ReplacementWorld(tmp_path, needs_ok, load_from=LOCATIONS)
+        world.send_body(notification(world.drop("acme/names.csv", b"name", content_type=content_type)))
+        world.work()
+    else:
+        world.die(world.send(world.envelope(b"name", identity="file", content_type=content_type)))
     names = []
     world.handler = lambda message, _: names.extend(row["name"] for row in message.rows())
-    file = world.file(f"name\n{name}\n".encode(encoding))
-    advised = re.search('add (--content-type) "(.*?)"', run("replace", "file", file))
-    assert bool(advised) is warns
-    assert "garbled" not in run("replace", "file", file, *(advised.groups() if advised else ()), "--go")
-    assert names == [name]
+    content = "name\nMüller\n".encode("utf-8" if is_utf8 else charset)
+    with pytest.raises(InvalidSetting, match="would garble") as raised:
+        world.replace(content)
+    for_utf8, for_charset = re.findall('--content-type "(.*?)"', str(raised.value))
+    assert world.replace(content, content_type=for_utf8 if is_utf8 else for_charset).succeeded
+    assert names == ["Müller"]
+
+
+def test_the_same_file_keeps_its_charset(world, run):
+    content = "name\nMüller\n".encode("cp1252")
+    world.die(world.send(world.envelope(content, identity="file", content_type="text/csv; charset=cp1252")))
+    assert run("replace", "file", world.file(content), "--json")["contentType"] == "text/csv; charset=cp1252"
 
 
 def test_a_dry_run_changes_nothing(world, run):
@@ -495,7 +499,7 @@ def test_a_compressed_payload_stays_compressed(world):
 def test_after_dlq_replace_the_handler_still_sees_the_uploaded_files_original_s3_key(tmp_path):
     seen = []
     world = ReplacementWorld(tmp_path, recording(seen), load_from=LOCATIONS)
-    dropped = notification(world.drop("acme/orders.csv", BROKEN, content_type="text/csv; charset=cp1252"))
+    dropped = notification(world.drop("acme/orders.csv", BROKEN, content_type="text/csv; charset=utf-8"))
     world.send_body(dropped)
     world.work()
     world.replace(csv_file(row8=-1))
@@ -508,7 +512,7 @@ def test_after_dlq_replace_the_handler_still_sees_the_uploaded_files_original_s3
     world.work()
     world.assert_loaded()
     assert (world.dead_ids(), world.objects.content(DROPS, "acme/orders.csv")) == ([], BROKEN)
-    assert seen[-1].content_type == "text/csv; charset=cp1252"
+    assert seen[-1].content_type == "text/csv; charset=utf-8"
 
     row = world.table.rows[seen[0].effect_token]
     world.inbox().rerun(row)
@@ -544,10 +548,18 @@ def test_a_replaced_foreign_message_keeps_its_metadata_and_attributes(tmp_path, 
         assert object_of_row(world.table.rows[seen[0].effect_token]) == (FOREIGN_BUCKET, "in/1")
 
 
+def test_a_string_that_is_replaced_by_its_own_utf8_does_not_pass_on_its_charset(tmp_path):
+    world = ReplacementWorld(tmp_path, needs_ok, foreign=replace(FOREIGN, content_type="text/csv; charset=cp1252"))
+    world.send_body("Zoë")
+    world.work()
+    with pytest.raises(InvalidSetting, match="would garble"):
+        world.replace("Zoë".encode())
+
+
 @pytest.mark.parametrize(
     "name,old,new",
     [
-        ("new.csv", "text/csv; charset=cp1252", "text/csv; charset=cp1252"),
+        ("new.csv", "text/csv; charset=utf-8", "text/csv; charset=utf-8"),
         ("new.jsonl", "text/csv", "application/x-ndjson"),
         ("new.txt", "text/csv", "text/csv"),
         ("payload", "text/csv", "text/csv"),
