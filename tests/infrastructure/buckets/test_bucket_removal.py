@@ -59,6 +59,19 @@ def test_a_bucket_with_the_destroy_policy_is_emptied_however_the_policy_is_set(
     assert Template.from_stack(stack).to_json() == template.to_json(), "a second synthesis adds nothing"
 
 
+def test_the_resources_that_empty_buckets_keep_their_logical_ids() -> None:
+    """Never change these IDs. CloudFormation deletes the resource with the old ID, which empties its bucket."""
+    stack = make_stack()
+    AccessLogBucket(stack, "Logs")
+    PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(1))
+    cdk.RemovalPolicies.of(stack).destroy()
+    emptiers = resources(Template.from_stack(stack), EMPTIER)
+    assert {name: emptier["BucketName"]["Ref"] for name, emptier in emptiers.items()} == {
+        "LogsBucketAutoDeleteObjectsCustomResource52D5ADB3": "LogsBucket5C52C3D2",
+        "PayloadsBucketAutoDeleteObjectsCustomResourceA068E301": "PayloadsBucket1715615A",
+    }
+
+
 RETAINING: dict[str, RemovalRule] = {
     "default": lambda *_: None,
     "other types": lambda stack, _: cdk.RemovalPolicies.of(stack).destroy(exclude_resource_types=["AWS::S3::Bucket"]),
