@@ -25,6 +25,7 @@ from claim_check_cdk.extensions.upload_api import UploadApi
 from claim_check_cdk.extensions.webhook_delivery import WebhookDelivery
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.functions.library_layer import LibraryLayer
+from claim_check_cdk.functions.python_runtime import PYTHON_RUNTIME as PYTHON_RUNTIME  # public, like `make_bucket`
 from claim_check_cdk.functions.sizing import Sizing
 from claim_check_cdk.monitoring.alarm_topic import AlarmTopic
 from claim_check_cdk.monitoring.pipeline_alarms import PipelineAlarms

@@ -80,7 +80,7 @@ def test_used_stack_can_be_destroyed_and_deployed_again(
     cli = CdkCli(aws, DISPOSABLE, app=str(assembly), on_line=lines.append)
     before = inventory(aws)
     outputs = deploy_assembly(aws, assembly)["Disposable"].outputs
-    assert "python3.14" in {function["Runtime"] for function in aws.lambda_.list_functions()["Functions"]}
+    assert "python3.15" in {function["Runtime"] for function in aws.lambda_.list_functions()["Functions"]}
     assert "There were no differences" in cli.diff()
     assert any("Disposable" in line for line in lines)
     key = send_and_wait(aws, outputs)

@@ -369,7 +369,7 @@ def test_deploy_assembly_keeps_a_bundled_program_executable(embedded_aws: Embedd
     (folder / "tool").touch(mode=0o755)
     (folder / "index.py").write_text("import os\ndef handle(*_): return {'runs': os.access('tool', os.X_OK)}")
     app = cdk.App(outdir=str(tmp_path / "out"))
-    options = {"code": aws_lambda.Code.from_asset(str(folder)), "runtime": aws_lambda.Runtime.PYTHON_3_13}
+    options = {"code": aws_lambda.Code.from_asset(str(folder)), "runtime": aws_lambda.Runtime.PYTHON_3_14}
     aws_lambda.Function(cdk.Stack(app, "Tools"), "Tool", function_name="tool", handler="index.handle", **options)
     deploy_assembly(embedded_aws, Path(app.synth().directory))
     assert json.load(embedded_aws.lambda_.invoke(FunctionName="tool")["Payload"]) == {"runs": True}

@@ -1,1 +1,1 @@
-"""What every construct needs: refusals, findings, records, tokens, and the differences between CDK versions."""
+"""What every construct needs: refusals, findings, records, and tokens."""

@@ -28,9 +28,9 @@ class Severity(Enum):
 _WARNINGS: Final = {
     "access-logs", "archive-lifecycle", "asset-size", "consumer-environment", "cors", "database-network",
     "dependencies", "handler-table", "idle-alias", "imported-bucket", "imported-queue", "imported-table", "key-policy",
-    "new-account-memory", "producer-environment", "proxy-connections", "queue-policy", "replaced-filter",
-    "resource-policy", "retry-for", "secret-name", "turn-connections", "unverified", "visibility-timeout",
-    "vpc-endpoints", "worker-storage",
+    "new-account-memory", "producer-environment", "producer-runtime", "proxy-connections", "queue-policy",
+    "replaced-filter", "resource-policy", "retry-for", "secret-name", "turn-connections", "unverified",
+    "visibility-timeout", "vpc-endpoints", "worker-storage",
 }  # fmt: skip
 _INFOS: Final = {
     "fair-queues", "imported-alarm-topic", "no-bytecode", "recursive-loop", "route-order", "service-name",

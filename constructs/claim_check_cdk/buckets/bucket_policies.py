@@ -13,11 +13,13 @@ from constructs import Construct, IConstruct
 
 from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
 from claim_check_cdk.base.acknowledgements import acknowledge_objects
-from claim_check_cdk.base.cdk_versions import EMPTIER_ID, auto_delete_objects
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.records import apply_rules
 from claim_check_cdk.base.validation import Mistakes, without_enum
 from claim_check_cdk.policies.grants import can_name, needs_resource_policy, warn_of_unnamed_role, with_key
+
+_EMPTIER_ID: Final = "AutoDeleteObjectsCustomResource"
+"""The CDK's ID for the custom resource that empties a bucket. Removing or renaming that resource empties it too."""
 
 _EMPTYING_PRIORITY: Final = AspectPriority.READONLY - 1
 """The aspect's priority: after any aspect that may set the removal policy, but before the read-only ones."""
@@ -175,14 +177,14 @@ class _EmptyIfDestroyed:
         self._bucket = bucket
 
     def visit(self, node: IConstruct) -> None:
-        if not isinstance(node, s3.CfnBucket) or self._bucket.node.try_find_child(EMPTIER_ID) is not None:
+        if not isinstance(node, s3.CfnBucket) or self._bucket.node.try_find_child(_EMPTIER_ID) is not None:
             return
         is_kept_if_replaced = node.cfn_options.update_replace_policy not in {None, CfnDeletionPolicy.DELETE}
         if node.cfn_options.deletion_policy != CfnDeletionPolicy.DELETE or is_kept_if_replaced:
             return
         aspects = Aspects.of(node)
         earlier = len(aspects.applied)
-        auto_delete_objects(self._bucket, node)
+        s3.mixins.BucketAutoDeleteObjects().apply_to(node)
         # That adds an aspect to tag the bucket, and the CDK rejects an aspect whose priority has already run.
         for added in aspects.applied[earlier:]:
             added.priority = _EMPTYING_PRIORITY

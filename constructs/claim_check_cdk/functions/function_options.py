@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Any, Final, TypedDict
@@ -17,11 +16,14 @@ from constructs import Construct
 from claim_check.settings import OutboxSettings, ProducerSettings
 from claim_check.spec.environment import SETTING_PREFIX
 from claim_check_cdk.base.arguments import Default
-from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
 from claim_check_cdk.base.validation import Mistakes
+from claim_check_cdk.functions.python_runtime import (
+    NEEDS_PYTHON,
+    PYTHON_RUNTIME,
+    USE_PYTHON_RUNTIME,
+    is_supported_python,
+)
 from claim_check_cdk.stores.postgres_store import PostgresStore
-
-_PYTHON: Final = re.compile(r"python(3\.(?:1[1-9]|[2-9][0-9]))")
 
 _DESTINATIONS: Final = {
     "topic_arn": "SnsDestination(topic)",
@@ -43,8 +45,8 @@ class FunctionProps(TypedDict, total=False):
     """How long CloudWatch Logs keeps the logs. Defaults to one month."""
     function_options: Mapping[str, Any] | None
     """Additional arguments for ``aws_lambda.Function``, such as ``vpc``, ``layers``, ``architecture``, ``runtime``
-    (Python 3.11 or newer), or ``log_group``, which keeps its own retention. By default, a function runs Python 3.14
-    (3.13 if your CDK lacks it) on arm64, outside a VPC."""
+    (Python 3.15 or newer), or ``log_group``, which keeps its own retention. By default, a function runs Python 3.15
+    (``claim_check_cdk.PYTHON_RUNTIME``) on arm64, outside a VPC."""
 
 
 class ExtensionProps(FunctionProps, total=False):
@@ -72,7 +74,7 @@ def function_arguments(props: Mapping[str, Any], *, is_first: bool = True) -> di
 
 def default_options(store: PostgresStore | None) -> dict[str, Any]:
     return {
-        "runtime": getattr(lambda_.Runtime, DEFAULT_RUNTIME),
+        "runtime": PYTHON_RUNTIME,
         "architecture": lambda_.Architecture.ARM_64,
         "logging_format": lambda_.LoggingFormat.JSON,
         **({"vpc": store.vpc} if store and store.vpc else {}),
@@ -89,10 +91,6 @@ def with_environment(options: Mapping[str, Any], variables: Mapping[str, str]) -
         # With JSON logs, Lambda drops lines below its own application log level, which is INFO by default.
         merged.setdefault("application_log_level_v2", lambda_.ApplicationLogLevel.DEBUG)
     return merged
-
-
-def is_supported_python(runtime: lambda_.Runtime) -> bool:
-    return _PYTHON.fullmatch(runtime.name) is not None
 
 
 def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[str, str]) -> None:
@@ -126,11 +124,10 @@ def check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
         fix = "pass a logs.LogGroup, or import one with logs.LogGroup.from_log_group_name()"
         mistakes.add("log_group", repr(log_group), "must be a logs.ILogGroup", fix)
     runtime = options["runtime"]
-    if not isinstance(runtime, lambda_.Runtime) or not is_supported_python(runtime):
-        limit = "the runtime library needs Python 3.11 or newer"
-        mistakes.add(
-            "runtime", getattr(runtime, "name", repr(runtime)), limit, f"use lambda_.Runtime.{DEFAULT_RUNTIME}"
-        )
+    if not isinstance(runtime, lambda_.Runtime):
+        mistakes.add("runtime", repr(runtime), "must be a lambda_.Runtime", USE_PYTHON_RUNTIME)
+    elif not is_supported_python(runtime.name):
+        mistakes.add("runtime", runtime.name, NEEDS_PYTHON, USE_PYTHON_RUNTIME)
     for name in ("on_failure", "on_success"):
         _check_destination(mistakes, name, options.get(name))
 

@@ -9,8 +9,13 @@ from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.records import record
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.functions.claim_check_function import build_asset, is_for_emulator
-from claim_check_cdk.functions.function_options import is_supported_python
 from claim_check_cdk.functions.function_records import Layer
+from claim_check_cdk.functions.python_runtime import (
+    NEEDS_PYTHON,
+    USE_PYTHON_RUNTIME,
+    is_old_python,
+    is_supported_python,
+)
 
 
 @checks_arguments()
@@ -28,7 +33,8 @@ class LibraryLayer(Construct):
         Args:
             scope: The parent construct, usually the function's stack.
             construct_id: An ID that is unique within ``scope``.
-            function: A zip function that this app creates, with Python 3.11 or newer.
+            function: A zip function that this app creates, with Python 3.15 (``claim_check_cdk.PYTHON_RUNTIME``) or
+                newer.
 
         Raises:
             InvalidSettingsError: The function can't use the layer.
@@ -44,10 +50,11 @@ def check_takes_layer(mistakes: Mistakes, function: lambda_.IFunction, *, argume
     """Record a mistake if the layer can't be added to a function."""
     if not isinstance(function, lambda_.Function):
         limit = "requires a function that this app creates, but this one is imported"
-    elif not is_supported_python(function.runtime):
-        limit = (
-            f"requires a zip function with Python 3.11 or newer, but this one has the runtime {function.runtime.name}"
-        )
+    elif is_old_python(function.runtime.name):
+        mistakes.add("runtime", function.runtime.name, NEEDS_PYTHON, USE_PYTHON_RUNTIME)
+        return
+    elif not is_supported_python(function.runtime.name):
+        limit = f"requires a zip function with a Python runtime, but this one has the runtime {function.runtime.name}"
     else:
         return
     value = True if argument == "library_layer" else function.node.path

@@ -7,11 +7,11 @@ from typing import Final
 
 BOTO3: Final = frozenset({"boto3", "botocore", "dateutil", "jmespath", "s3transfer", "six", "urllib3"})
 
+OLDEST_MINOR: Final = 15
+"""The oldest Python 3 minor version that runs the library."""
+
 NEWEST_KNOWN_MINOR: Final = 15
 """The newest Python 3 minor version that these lists cover. A later one may have additional standard modules."""
-
-AMAZON_LINUX_2023_SINCE_MINOR: Final = 12
-"""The first Python runtime on Amazon Linux 2023 (glibc 2.34). Older ones run on Amazon Linux 2 (glibc 2.26)."""
 
 _OTHERS: Final = frozenset(
     {"awslambdaric", "bootstrap", "pip", "runtime_client", "simplejson", "snapshot_restore_py", "test"}
@@ -23,6 +23,12 @@ _REMOVED_IN: Final = {
     "telnetlib uu xdrlib",
     15: "sre_compile sre_constants sre_parse",
 }
+
+
+def minor_of(runtime_name: str) -> int | None:
+    """Return the minor version of a runtime such as ``python3.15``, or None if it isn't Python 3."""
+    minor = runtime_name.removeprefix("python3.")
+    return int(minor) if minor.isdecimal() else None
 
 
 def has_module(name: str, minor: int) -> bool:

@@ -12,7 +12,6 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
-from claim_check_cdk.base.cdk_versions import add_stack_dependency
 from claim_check_cdk.base.records import Record, record
 from claim_check_cdk.base.validation import refuse_at_synth, run_at_synth, top_level_stack
 from claim_check_cdk.routes.event_bridge_setting import turn_on_event_bridge
@@ -82,7 +81,7 @@ def _refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
 
     def keep_order() -> None:
         if not _depends_on(home, stack):
-            add_stack_dependency(stack, home, "It loads files from a bucket of that stack.")
+            stack.add_stack_dependency(home, "It loads files from a bucket of that stack.")
 
     run_at_synth(scope, keep_order)  # The CDK turns references into dependencies only at synthesis.
     return s3.Bucket.from_bucket_attributes(scope, "Named", bucket_name=name, encryption_key=bucket.encryption_key)

@@ -19,7 +19,6 @@ from aws_cdk import aws_s3 as s3
 from constructs import Construct
 
 from claim_check_cdk.base.acknowledgements import acknowledge
-from claim_check_cdk.base.cdk_versions import add_dependency
 from claim_check_cdk.base.records import FinalStep, record
 from claim_check_cdk.base.templates import Resource, Templates
 from claim_check_cdk.base.validation import refuse_at_synth
@@ -150,7 +149,7 @@ def _only_enables(custom: Resource) -> bool:
 
 def _run_after(first: Resource, custom: Resource) -> None:
     if first.template is custom.template and first.condition is None and not first.depends_on(custom):
-        add_dependency(cast("CfnResource", custom.construct), cast("CfnResource", first.construct))
+        cast("CfnResource", custom.construct).add_resource_dependency(cast("CfnResource", first.construct))
 
 
 def _enable(bucket: s3.IBucket) -> None:

@@ -17,7 +17,6 @@ from aws_cdk import aws_events as events
 from aws_cdk import aws_sns as sns
 from constructs import IConstruct
 
-from claim_check_cdk.base.cdk_versions import add_dependency
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.records import FinalStep, record
 from claim_check_cdk.base.templates import Resource, Templates
@@ -42,7 +41,7 @@ def deploy_before_routes(owner: IConstruct, *parts: IConstruct | None) -> None:
                 if final.depends_on(final_route):
                     report(route, "route-order", f"'{route.node.path}': {_DEPLOYED_FIRST}")
                 else:
-                    add_dependency(route, resource)
+                    route.add_resource_dependency(resource)
                     # The template isn't rendered again, and later checks for cycles must see this dependency.
                     final_route.body["DependsOn"] = [final_route.body.get("DependsOn"), final.logical_id]
 

@@ -12,8 +12,10 @@ from packaging.tags import Tag, parse_tag
 from packaging.utils import canonicalize_name
 
 from claim_check_cdk.base.templates import Resource, UnknownValueError
-from claim_check_cdk.packaging.lambda_runtime import AMAZON_LINUX_2023_SINCE_MINOR
+from claim_check_cdk.functions.python_runtime import is_old_python
+from claim_check_cdk.packaging.lambda_runtime import minor_of
 from claim_check_cdk.rules.findings import Finding
+from claim_check_cdk.rules.runtimes import unsupported_runtime
 
 
 def check_platform(
@@ -24,6 +26,9 @@ def check_platform(
     The folder ``packages`` was installed for ``declared``. ``set_in`` names the place where the user chooses both.
     ``vendored`` names the packages in that folder that the user installed, perhaps for another platform.
     """
+    if is_old_python(runtime := str(final.properties.get("Runtime"))):
+        yield unsupported_runtime(final, runtime)
+        return
     for option, installed_for, unfit_for, read in (
         ("runtime", declared.runtime.name, unfit_for_runtime, _runtime_of),
         ("architecture", declared.architecture.name, unfit_for_architecture, _architecture_of),
@@ -63,15 +68,14 @@ def _architecture_of(function: Resource) -> str:
 
 
 _TAG: Final = re.compile(r"^Tag: *([\w.]+-[\w.]+-[\w.]+)", re.MULTILINE)
-_AMAZON_LINUX_2_GLIBC_MINOR: Final = 26
 
 
 def unfit_for_runtime(folder: Path, runtime: str) -> list[str]:
-    """Return the packages in a folder that weren't compiled for a Python runtime, such as ``python3.13``."""
-    minor = runtime.removeprefix("python3.")
-    if not minor.isdecimal():
+    """Return the packages in a folder that weren't compiled for a Python runtime, such as ``python3.15``."""
+    minor = minor_of(runtime)
+    if minor is None:
         return []
-    return _without_tag(folder, lambda tag: _fits_python(tag, int(minor)) and _fits_glibc(tag, int(minor)))
+    return _without_tag(folder, lambda tag: _fits_python(tag, minor) and _fits_glibc(tag))
 
 
 def unfit_for_architecture(folder: Path, architecture: str) -> list[str]:
@@ -101,8 +105,5 @@ def _fits_python(tag: Tag, minor: int) -> bool:
     return tag.abi in {"none", f"cp3{minor}"}
 
 
-def _fits_glibc(tag: Tag, python_minor: int) -> bool:
-    if tag.abi != "none" and "musllinux" in tag.platform:
-        return False
-    needed = min(map(int, re.findall(r"manylinux_2_(\d+)", tag.platform)), default=0)
-    return python_minor >= AMAZON_LINUX_2023_SINCE_MINOR or needed <= _AMAZON_LINUX_2_GLIBC_MINOR
+def _fits_glibc(tag: Tag) -> bool:
+    return tag.abi == "none" or "musllinux" not in tag.platform

@@ -20,7 +20,6 @@ from claim_check.spec.limits import (
     START_SECONDS,
     STOP_SECONDS,
 )
-from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
 from claim_check_cdk.base.findings import Severity
 from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Templates, UnknownValueError
 from claim_check_cdk.functions.function_options import LAMBDA_DEFAULT_SECONDS
@@ -29,9 +28,9 @@ from claim_check_cdk.rules.deployed_names import sample_of
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, warns_if_unknown
 from claim_check_cdk.rules.pack import rule
+from claim_check_cdk.rules.runtimes import check_producer_runtime, check_runtime
 
 _LAMBDA_DEFAULT_MEMORY_MIB: Final = 128
-_OLDEST_PYTHON: Final = 11
 
 _ENTRY_POINTS: Final = "claim_check.handlers."
 
@@ -130,10 +129,12 @@ def check_host(deployment: Deployment) -> Iterator[Finding]:
         yield from _check_storage(deployment, host, kind)
         yield from _check_timeout(host)
     if kind is not None or runs_entry_point(host):
-        yield from _check_runtime(host)
+        yield from check_runtime(host, runs_entry_point=runs_entry_point(host))
         yield from _check_log_level(host)
         yield from _check_modes(host, consumes=kind is not None)
-    elif deployment.emits_metrics:
+        return
+    yield from check_producer_runtime(host)
+    if deployment.emits_metrics:
         yield from (replace(finding, severity=Severity.WARNING) for finding in _check_log_level(host))
 
 
@@ -178,16 +179,6 @@ def _check_timeout(function: Resource) -> Iterator[Finding]:
     if seconds <= least:
         limit = f"must be more than {least} s, or messages are dead-lettered without an attempt"
         yield Finding("function-size", function, f"Timeout = {seconds} s", limit, "pass timeout instead")
-
-
-@warns_if_unknown
-def _check_runtime(function: Resource) -> Iterator[Finding]:
-    runtime = function.get("Runtime", "")
-    minor = runtime.removeprefix("python3.")
-    is_too_old = minor.isdecimal() and int(minor) < _OLDEST_PYTHON
-    if is_too_old or (runs_entry_point(function) and not minor.isdecimal()):
-        limit = f"must be Python 3.{_OLDEST_PYTHON} or newer"
-        yield Finding("function-options", function, f"Runtime = {runtime}", limit, f"use Runtime.{DEFAULT_RUNTIME}")
 
 
 @warns_if_unknown

@@ -58,7 +58,7 @@ def _check_stage(templates: Templates, records: Sequence[Record]) -> Iterator[st
         yield from _errors_of(finding.resource.construct, finding.rule, str(finding), finding.severity)
     for other in (one for one in findings if isinstance(one, ConstructFinding)):
         # The CDK validates a stage before the constructs in it, so those can still fail under their own paths.
-        if stage_of(other.construct) is templates.stage:
+        if other.construct is not templates.stage and stage_of(other.construct) is templates.stage:
             report(other.construct, other.rule, other.text, severity=other.severity)
         else:
             yield from _errors_of(other.construct, other.rule, other.text, other.severity)

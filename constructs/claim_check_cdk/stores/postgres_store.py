@@ -8,7 +8,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from urllib.parse import quote
 
-from aws_cdk import Stack, Token
+from aws_cdk import Stack
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
@@ -419,7 +419,7 @@ def _endpoint_of(server: Server) -> tuple[str, int]:
     if _is_secret(server):
         return "", _PORT
     if _is_dsql(server):
-        return Token.as_string(server.get_att("Endpoint")), _PORT  # An older CDK has no attr_endpoint.
+        return server.attr_endpoint, _PORT
     if _is_proxy(server):
         return server.endpoint, _PORT
     endpoint = server.cluster_endpoint if hasattr(server, "cluster_arn") else server.instance_endpoint

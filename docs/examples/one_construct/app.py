@@ -12,7 +12,7 @@ from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sns_subscriptions as subscriptions
 
-from claim_check_cdk import MessageQueue
+from claim_check_cdk import PYTHON_RUNTIME, MessageQueue
 
 app = cdk.App()
 stack = cdk.Stack(app, "Orders")
@@ -21,7 +21,7 @@ orders = MessageQueue(stack, "Orders", function_timeout=timeout, max_receive_cou
 worker = lambda_.Function(
     stack,
     "Worker",
-    runtime=lambda_.Runtime.PYTHON_3_14,
+    runtime=PYTHON_RUNTIME,
     handler="order_worker.handler",
     code=lambda_.Code.from_asset(str(Path(__file__).parent / "function")),
     timeout=timeout,

@@ -7,7 +7,7 @@ from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sqs as sqs
 
-from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, ForeignMessages
+from claim_check_cdk import PYTHON_RUNTIME, AlarmTopic, ClaimCheckPipeline, ForeignMessages
 
 app = cdk.App()
 stack = cdk.Stack(app, "Orders")
@@ -26,7 +26,7 @@ totals = dynamodb.TableV2(
 function = lambda_.Function(
     stack,
     "Function",
-    runtime=lambda_.Runtime.PYTHON_3_13,
+    runtime=PYTHON_RUNTIME,
     code=lambda_.Code.from_asset(str(Path(__file__).parent / "orders")),
     handler="handler.handler",
     environment={

@@ -24,7 +24,7 @@ totals = dynamodb.TableV2(
 function = lambda_.Function(
     stack,
     "Function",
-    runtime=lambda_.Runtime.PYTHON_3_13,
+    runtime=lambda_.Runtime.PYTHON_3_14,
     code=lambda_.Code.from_asset(str(Path(__file__).parent / "orders")),
     handler="handler.handler",
     environment={"TOTALS_TABLE": totals.table_name},

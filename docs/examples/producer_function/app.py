@@ -5,7 +5,7 @@ from pathlib import Path
 import aws_cdk as cdk
 from aws_cdk import aws_lambda as lambda_
 
-from claim_check_cdk import AlarmTopic, ClaimCheckPipeline
+from claim_check_cdk import PYTHON_RUNTIME, AlarmTopic, ClaimCheckPipeline
 
 app = cdk.App()
 stack = cdk.Stack(app, "Orders")
@@ -14,7 +14,7 @@ pipeline = ClaimCheckPipeline(stack, "Pipeline", compression="gzip", alarm_topic
 function = lambda_.Function(
     stack,
     "Api",
-    runtime=lambda_.Runtime.PYTHON_3_14,
+    runtime=PYTHON_RUNTIME,
     code=lambda_.Code.from_asset(str(Path(__file__).parent / "orders")),
     handler="api.handler",
     timeout=cdk.Duration.seconds(30),  # the default of 3 seconds leaves no time for retries

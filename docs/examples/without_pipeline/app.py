@@ -6,7 +6,7 @@ import aws_cdk as cdk
 from aws_cdk import aws_lambda as lambda_
 from aws_cdk.aws_lambda_event_sources import SqsEventSource
 
-from claim_check_cdk import LibraryLayer, MessageQueue, PayloadBucket
+from claim_check_cdk import PYTHON_RUNTIME, LibraryLayer, MessageQueue, PayloadBucket
 
 app = cdk.App()
 stack = cdk.Stack(app, "Reports")
@@ -16,7 +16,7 @@ def function(name: str, handler: str) -> lambda_.Function:
     return lambda_.Function(
         stack,
         name,
-        runtime=lambda_.Runtime.PYTHON_3_14,
+        runtime=PYTHON_RUNTIME,
         code=lambda_.Code.from_asset(str(Path(__file__).parent / "reports")),
         handler=handler,
         timeout=cdk.Duration.minutes(1),

@@ -1,4 +1,4 @@
-FROM python:3.14-slim
+FROM python:3.15-slim
 COPY claim_check_sqs-*.whl /wheels/
 RUN pip install --no-cache-dir "$(ls /wheels/claim_check_sqs-*.whl)[ops]"
 ENV PYTHONUNBUFFERED=1 PYTHONFAULTHANDLER=1

@@ -16,6 +16,7 @@ from aws_cdk import aws_secretsmanager as secretsmanager
 from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import (
+    PYTHON_RUNTIME,
     ClaimCheckPipeline,
     DomainTable,
     InvalidSettingsError,
@@ -51,7 +52,7 @@ FITTING: dict[str, Any] = {"timeout": cdk.Duration.minutes(3), "memory_size": 51
 
 def function(stack: cdk.Stack, **options: Any) -> lambda_.Function:
     code = lambda_.Code.from_inline("import claim_check")
-    runtime = lambda_.Runtime.PYTHON_3_14
+    runtime = PYTHON_RUNTIME
     return lambda_.Function(stack, "Own", code=code, handler="index.handler", runtime=runtime, **options)
 
 
@@ -334,7 +335,7 @@ def looping_function(scope):
         "Own",
         code=code,
         handler="index.handler",
-        runtime=lambda_.Runtime.PYTHON_3_14,
+        runtime=PYTHON_RUNTIME,
         timeout=cdk.Duration.minutes(3),
         memory_size=2048,
     )
@@ -415,7 +416,7 @@ def test_the_layer_includes_the_postgresql_driver_for_the_python_version_of_the_
     stack = cdk.Stack(app, "Stack")
     store = PostgresStore(secretsmanager.Secret.from_secret_name_v2(stack, "Secret", "shop/app"))
     pipeline = ClaimCheckPipeline(stack, "Pipeline", consumer_name="orders", store=store, alarms=False)
-    pipeline.add_consumer(function_with_runtime(stack, lambda_.Runtime.PYTHON_3_12), library_layer=True)
+    pipeline.add_consumer(function_with_runtime(stack, PYTHON_RUNTIME), library_layer=True)
     assembly = Path(app.synth().directory)
     resources = json.loads((assembly / "Stack.template.json").read_text())["Resources"]
     [layer_id] = [name for name, resource in resources.items() if resource["Type"] == "AWS::Lambda::LayerVersion"]
@@ -426,7 +427,7 @@ def test_the_layer_includes_the_postgresql_driver_for_the_python_version_of_the_
     layer = assembly / assets[Path(resources[layer_id]["Properties"]["Content"]["S3Key"]).stem]["source"]["path"]
     assert [entry.name for entry in layer.iterdir()] == ["python"]
     assert (layer / "python" / "claim_check" / "handlers.py").is_file()
-    assert list(layer.glob("python/psycopg_binary/*.cpython-312-x86_64-linux-gnu.so"))
+    assert list(layer.glob("python/psycopg_binary/*.cpython-315-x86_64-linux-gnu.so"))
 
 
 @pytest.mark.usefixtures("runtime")
@@ -436,7 +437,7 @@ def test_layer_bytecode_is_hash_checked_so_a_later_layer_can_replace_the_source(
     assert {file.read_bytes()[4:8] for file in layer.rglob("*.pyc")} == {CHECKED_HASH}
 
 
-@pytest.mark.parametrize("kind", ["python3.10", "nodejs22.x", "imported"])
+@pytest.mark.parametrize("kind", ["nodejs22.x", "imported"])
 def test_a_function_that_cannot_use_the_layer_is_rejected(kind) -> None:
     stack = cdk.Stack()
     if kind == "imported":

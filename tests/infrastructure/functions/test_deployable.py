@@ -12,6 +12,7 @@ from constructs import Construct
 from claim_check import handlers
 from claim_check.spec.limits import MIB
 from claim_check_cdk import (
+    PYTHON_RUNTIME,
     ClaimCheckPipeline,
     DlqMonitor,
     FifoOptions,
@@ -77,7 +78,7 @@ def test_variables_added_after_add_consumer_are_validated_at_synthesis():
         "Function",
         code=lambda_.Code.from_inline("handler = None"),
         handler="index.handler",
-        runtime=lambda_.Runtime.PYTHON_3_14,
+        runtime=PYTHON_RUNTIME,
         timeout=cdk.Duration.minutes(3),
         memory_size=512,
     )

@@ -217,7 +217,7 @@ def test_the_import_scan_reports_only_imports_that_would_fail_at_startup(tmp_pat
         "shop/handler.py": source,
         "shop/helpers.py": "import numpy\nfrom . import handler",
         "shop/hidden.py": "import numpy",
-        "shop/native.cpython-314-aarch64-linux-gnu.so": "",
+        "shop/native.cpython-315-aarch64-linux-gnu.so": "",
         "shop/data/a.json": "",
     }
     write_files(tmp_path, files)

@@ -152,7 +152,7 @@ def test_wheels_that_the_function_does_not_get_are_not_reported(project, wheelho
     write_files(project, {"requirements.txt": lines})
     make_wheel(wheelhouse, "colors", body="CHANGED = 1")
     make_wheel(wheelhouse, "rates", version="2.0")
-    build_rates(wheelhouse, "", "cp314-cp314-win_amd64")
+    build_rates(wheelhouse, "", "cp315-cp315-win_amd64")
     assert bundle(requirements_lock=project / "requirements.txt").warnings == ()
 
 

@@ -12,7 +12,6 @@ from importlib.metadata import requires
 from pathlib import Path
 
 import pytest
-from aws_cdk import aws_lambda as lambda_
 from packaging.requirements import Requirement
 
 from claim_check_cdk import ClaimCheckFunction
@@ -116,7 +115,7 @@ def test_obsolete_copies_of_standard_modules_are_left_out_but_their_metadata_sta
 def test_a_package_without_a_wheel_holds_back_its_dependent_until_its_wheel_is_listed(tmp_path, wheelhouse) -> None:
     make_wheel(wheelhouse, "spelling")
     make_wheel(wheelhouse, "spelling", version="2.0", requires=["options"])
-    make_wheel(wheelhouse, "options", "cp314-cp314-win_amd64")
+    make_wheel(wheelhouse, "options", "cp315-cp315-win_amd64")
     project = tmp_path / "project"
     assert installed(project_with(project, "requirements.txt", "spelling"))["spelling"] == "1.0"
     with pytest.raises(BundlingError, match="build one with pip wheel"):
@@ -205,9 +204,7 @@ def locked_for(project, pythons):
 def test_a_uv_lock_that_excludes_the_runtime_is_reported(tmp_path, supported, count):
     file = locked_for(tmp_path / "project", supported)
     stack = make_stack()
-    oldest = {"runtime": lambda_.Runtime.PYTHON_3_11}
     ClaimCheckFunction(stack, "Default", handler="codec.handle", requirements_lock=file)
-    ClaimCheckFunction(stack, "Advised", handler="codec.handle", requirements_lock=file, function_options=oldest)
     assert len(warnings_of(stack, "dependencies")) == count
 
 
@@ -266,7 +263,7 @@ def test_a_folder_dependency_is_rejected_with_advice_to_link_it(tmp_path, kind) 
 @pytest.mark.parametrize(
     "name, text, message",
     [
-        ("requirements.txt", "nowhere", r"could not be resolved for aarch64-manylinux_2_34 3\.14(?s:.*)nowhere"),
+        ("requirements.txt", "nowhere", r"could not be resolved for aarch64-manylinux_2_34 3\.15(?s:.*)nowhere"),
         ("pyproject.toml", "[tool.poetry]", "Fix: export a requirements file"),
         ("poetry.lock", "", "Fix: export a requirements file"),
         ("pyproject.toml", '[project]\nname = "shop"\ndynamic = ["dependencies"]', "Fix: export a requirements file"),
@@ -548,7 +545,7 @@ def test_mismatched_psycopg_and_psycopg_binary_versions_are_rejected(tmp_path, r
 def test_a_postgresql_driver_without_wheels_is_replaced_by_its_binary_package(
     tmp_path, wheelhouse, driver, fix, is_locked
 ) -> None:
-    locked = make_wheel(wheelhouse, driver, "cp314-cp314-win_amd64")
+    locked = make_wheel(wheelhouse, driver, "cp315-cp315-win_amd64")
     file = project_with(tmp_path / "project", "requirements.txt", locked if is_locked else driver)
     with pytest.raises(BundlingError, match=re.escape(fix or "a version that has one")):
         installed(file)

@@ -16,6 +16,7 @@ from aws_cdk.assertions import Template
 from claim_check.settings import ProducerSettings
 from claim_check.spec.wire_format import EVENT_SOURCE
 from claim_check_cdk import (
+    PYTHON_RUNTIME,
     ClaimCheckPipeline,
     InvalidSettingsError,
     Outbox,
@@ -283,7 +284,7 @@ def test_granting_queue_access_fails_only_when_the_function_does_not_publish_to_
     first = make_pipeline(stack)
     subscribe_two(stack, first, topic)
     code = lambda_.Code.from_inline("def handler(event, context): pass")
-    options = {"runtime": lambda_.Runtime.PYTHON_3_12, "code": code, "handler": "index.handler"}
+    options = {"runtime": PYTHON_RUNTIME, "code": code, "handler": "index.handler"}
     moved, left_behind = (lambda_.Function(stack, name, **options) for name in ("Moved", "LeftBehind"))
     first.add_producer(moved, topic=topic)
     first.grant_publish(moved)

@@ -15,6 +15,7 @@ from aws_cdk.assertions import Annotations, Match, Template
 from constructs import Construct
 
 from claim_check_cdk import (
+    PYTHON_RUNTIME,
     ClaimCheckPipeline,
     FifoOptions,
     ForeignMessages,
@@ -135,7 +136,7 @@ def test_load_from_works_before_or_after_the_consumer_is_added(consumer, loads_f
             code = lambda_.Code.from_inline("pass")
             sizes = {"timeout": cdk.Duration.minutes(3), "memory_size": 1024}
             sizes["ephemeral_storage_size"] = cdk.Size.gibibytes(2)
-            runtime = lambda_.Runtime.PYTHON_3_12
+            runtime = PYTHON_RUNTIME
             pipeline.add_consumer(lambda_.Function(stack, "Own", runtime=runtime, handler="a.b", code=code, **sizes))
         elif consumer == "grant_worker":
             pipeline.grant_worker(iam.Role(stack, "Own", assumed_by=iam.AccountRootPrincipal()))

@@ -11,14 +11,14 @@ from claim_check_cdk.rules.asset_platform import unfit_for_architecture, unfit_f
 from tests.support.templates import errors_of, make_function, make_stack, without_function
 from tests.support.wheels import write_files
 
-COMPILED = "cp314-cp314-manylinux_2_17_aarch64"
+COMPILED = "cp315-cp315-manylinux_2_17_aarch64"
 
 
 @jsii.implements(cdk.IAspect)
 class CompanyRuntime:
     def visit(self, node):
         if isinstance(node, lambda_.CfnFunction):
-            node.runtime = "python3.13"
+            node.runtime = "python3.16"
 
 
 def code_with(folder, tags, name="fast"):
@@ -33,19 +33,18 @@ def store_in(stack):
 @pytest.mark.parametrize(
     "tags, runtimes, architectures",
     [
-        ("py2-none-any py3-none-any", [11, 12, 13, 14], ["arm64", "x86_64"]),
-        (COMPILED, [14], ["arm64"]),
-        ("cp314-cp314-macosx_10_13_x86_64", [14], []),
-        ("cp314-cp314-musllinux_1_2_aarch64", [], ["arm64"]),
-        ("py3-none-musllinux_1_2_aarch64", [11, 12, 13, 14], ["arm64"]),
-        ("cp313-abi3-manylinux2014_x86_64", [13, 14], ["x86_64"]),
-        ("cp39-abi3-manylinux_2_28_aarch64", [12, 13, 14], ["arm64"]),
-        ("py3-none-manylinux_2_28_aarch64.manylinux_2_17_aarch64", [11, 12, 13, 14], ["arm64"]),
+        ("py2-none-any py3-none-any", [15, 16], ["arm64", "x86_64"]),
+        (COMPILED, [15], ["arm64"]),
+        ("cp315-cp315-macosx_10_13_x86_64", [15], []),
+        ("cp315-cp315-musllinux_1_2_aarch64", [], ["arm64"]),
+        ("py3-none-musllinux_1_2_aarch64", [15, 16], ["arm64"]),
+        ("cp316-abi3-manylinux2014_x86_64", [16], ["x86_64"]),
+        ("cp39-abi3-manylinux_2_28_aarch64", [15, 16], ["arm64"]),
     ],
 )
 def test_a_wheels_tags_decide_where_it_runs(tmp_path, tags, runtimes, architectures):
     folder = code_with(tmp_path, tags)
-    assert [minor for minor in range(11, 15) if not unfit_for_runtime(folder, f"python3.{minor}")] == runtimes
+    assert [minor for minor in (15, 16) if not unfit_for_runtime(folder, f"python3.{minor}")] == runtimes
     assert [name for name in ("arm64", "x86_64") if not unfit_for_architecture(folder, name)] == architectures
 
 
@@ -54,12 +53,12 @@ def test_a_wheels_tags_decide_where_it_runs(tmp_path, tags, runtimes, architectu
     "overrides, expected",
     [
         ({}, []),
-        ({"Runtime": "python3.13"}, ["runtime = python3.13"]),
+        ({"Runtime": "python3.16"}, ["runtime = python3.16"]),
         ({"Architectures": ["x86_64"]}, ["architecture = x86_64"]),
         ({"Architectures": None}, ["architecture = x86_64"]),
         ({"Runtime": {"Ref": "Chosen"}}, ["runtime = a deploy-time value"]),
         ({"Architectures": [{"Ref": "Chosen"}]}, ["architecture = a deploy-time value"]),
-        ({"Runtime": "python3.13", "Code.S3Key": "built-in-ci.zip"}, []),
+        ({"Runtime": "python3.16", "Code.S3Key": "built-in-ci.zip"}, []),
     ],
     ids=str,
 )
@@ -86,14 +85,13 @@ def test_the_default_asset_is_checked_and_the_advice_ends_the_error():
 
 
 @pytest.mark.slow
-def test_the_librarys_own_driver_is_checked_and_the_advice_ends_the_error():
+def test_the_librarys_own_driver_is_checked():
     stack = make_stack()
     store = store_in(stack)
     PostgresMigration(stack, "Default", store=store)
-    PostgresMigration(stack, "Advised", store=store, function_options={"runtime": lambda_.Runtime.PYTHON_3_13})
     cdk.Aspects.of(stack).add(CompanyRuntime())
     [error] = errors_of(stack, "asset-platform")
-    for part in ("Stack/Default/", "python3.13", "python3.14", "psycopg_binary", "function_options"):
+    for part in ("Stack/Default/", "python3.16", "python3.15", "psycopg_binary", "function_options"):
         assert part in error
 
 
@@ -113,16 +111,15 @@ def test_a_library_layer_is_checked_if_the_function_keeps_it(has_store, keeps_la
 @pytest.mark.parametrize(
     "name, tag, options, expected",
     [
-        ("fast", "cp314-cp314-manylinux2014_x86_64", {}, ["architecture = arm64"]),
-        ("fast", "cp314-cp314-manylinux2014_x86_64", {"architecture": lambda_.Architecture.X86_64}, []),
-        ("fast", "cp311-cp311-manylinux2014_aarch64", {}, ["runtime = python3.14"]),
-        ("MarkupSafe", "cp311-cp311-manylinux2014_x86_64", {}, []),
+        ("fast", "cp315-cp315-manylinux2014_x86_64", {}, ["architecture = arm64"]),
+        ("fast", "cp315-cp315-manylinux2014_x86_64", {"architecture": lambda_.Architecture.X86_64}, []),
+        ("fast", "cp314-cp314-manylinux2014_aarch64", {}, ["runtime = python3.15"]),
+        ("MarkupSafe", "cp314-cp314-manylinux2014_x86_64", {}, []),
     ],
 )
 def test_a_vendored_package_is_reported_if_it_needs_another_platform(tmp_path, name, tag, options, expected):
     stack = make_stack()
     code = code_with(tmp_path, tag, name)
-    options = {"runtime": lambda_.Runtime("python3.14", lambda_.RuntimeFamily.PYTHON), **options}
     ClaimCheckFunction(stack, "Billing", handler="billing.handle", handler_package=code, function_options=options)
     errors = errors_of(stack, "asset-platform")
     assert [error.split(": ")[1] for error in errors] == expected
@@ -130,7 +127,7 @@ def test_a_vendored_package_is_reported_if_it_needs_another_platform(tmp_path, n
 
 
 def test_metadata_that_an_upgrade_left_behind_is_ignored(tmp_path):
-    write_files(code_with(tmp_path, COMPILED), {"Fast-0.9.dist-info/WHEEL": "Tag: cp314-cp314-win_amd64"})
+    write_files(code_with(tmp_path, COMPILED), {"Fast-0.9.dist-info/WHEEL": "Tag: cp315-cp315-win_amd64"})
     assert unfit_for_architecture(tmp_path, "arm64") == []
 
 

@@ -19,6 +19,7 @@ from aws_cdk.assertions import Template
 from constructs import Construct
 
 from claim_check_cdk import (
+    PYTHON_RUNTIME,
     AccessLogBucket,
     ArchiveOptions,
     DlqMonitor,
@@ -281,7 +282,7 @@ MUTATIONS = [
     Mutation(pipeline, FUNCTION, "ReservedConcurrentExecutions", 9, "concurrency"),
     Mutation(pipeline, FUNCTION, "SnapStart.ApplyOn", "PublishedVersions", "idle-alias"),
     Mutation(pipeline, FUNCTION, "ReservedConcurrentExecutions", 11),
-    Mutation(pipeline, FUNCTION, "Runtime", "python3.10", "function-options"),
+    Mutation(pipeline, FUNCTION, "Runtime", "python3.14", "function-options"),
     Mutation(pipeline, FUNCTION, "LoggingConfig.ApplicationLogLevel", "WARN", "log-level"),
     Mutation(pipeline, FUNCTION, "LoggingConfig.ApplicationLogLevel", "DEBUG"),
     Mutation(pipeline, FUNCTION, "Environment.Variables.POWERTOOLS_DEV", "true", "silenced-metrics"),
@@ -522,7 +523,7 @@ def test_the_mapping_for_a_function_passed_to_add_consumer_is_checked(target: st
         "Function",
         code=lambda_.Code.from_inline("def handler(event, context): ..."),
         handler="index.handler",
-        runtime=lambda_.Runtime.PYTHON_3_14,
+        runtime=PYTHON_RUNTIME,
         timeout=cdk.Duration.minutes(3),
         memory_size=512,
     )

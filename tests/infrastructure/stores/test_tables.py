@@ -225,8 +225,9 @@ def test_a_shared_table_gets_one_index_beside_an_index_whose_name_is_a_token(kin
     table.add_global_secondary_index(index_name=cdk.CfnParameter(stack, "Name").value_as_string, partition_key=KEY)
     for name in ("Orders", "Audit"):
         without_function(stack, name, inbox=table)
+    table.add_global_secondary_index(index_name="later", partition_key=KEY)
     indexes = only(Template.from_stack(stack), f"AWS::DynamoDB::{resource_type}")["GlobalSecondaryIndexes"]
-    assert [index["IndexName"] for index in indexes] == [{"Ref": "Name"}, "open"]
+    assert [index["IndexName"] for index in indexes] == [{"Ref": "Name"}, "open", "later"]
 
 
 @pytest.mark.parametrize("scaled, rules", [(["Orders"], {"table-schema"}), (["Orders", "Audit"], set())])

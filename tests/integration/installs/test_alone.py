@@ -406,7 +406,7 @@ def test_a_new_project_runs_locally_when_its_handler_imports_a_native_extension(
     (local,) = new_project.glob(".build/lambda/*/pydantic_core/*.so")
     deployed = bundle(packages=[new_project / "invoices"], requirements_lock=lock, build_dir=tmp_path)
     (in_lambda,) = deployed.path.glob("pydantic_core/*.so")
-    assert "cpython-314-aarch64" in in_lambda.name
+    assert "cpython-315-aarch64" in in_lambda.name
     assert local.name != in_lambda.name
 
 
