@@ -6,12 +6,12 @@ message's keys would appear in the logs of others.
 
 from __future__ import annotations
 
-import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from functools import wraps
+from functools import cache, wraps
+from importlib import import_module
 from typing import Any, Final
 
 from claim_check.runtime import PerProcess
@@ -60,24 +60,34 @@ def _for_all_messages(initialize: Callable[..., None]) -> Callable[..., None]:
     return wrapper
 
 
-def _install(formatter_class: Any, logger_class: Any) -> None:
+@cache
+def _install() -> ContextVar[dict[str, Any]] | None:
+    """Patch Powertools, and return its variable for a thread's keys, or None if it isn't installed.
+
+    In a test, the handler may be the first to import it, and by then it's too late for that message.
+    """
+    try:
+        logger_class = import_module(_LOGGER_MODULE).Logger
+        formatters = import_module(_FORMATTER_MODULE)
+    except ImportError:
+        return None
+    formatter_class = formatters.LambdaPowertoolsFormatter
     with _installing.get():
         if "log_format" not in vars(formatter_class):
             formatter_class.__init__ = _for_all_messages(formatter_class.__init__)
             logger_class.__init__ = _for_all_messages(logger_class.__init__)
             formatter_class.log_format = _FormatOfMessage()
+    thread_keys: ContextVar[dict[str, Any]] = formatters.THREAD_LOCAL_KEYS
+    return thread_keys
 
 
 @contextmanager
 def own_log_keys() -> Iterator[None]:
     """Within this block, changes to the keys of Powertools loggers affect only this thread, and end with the block."""
-    logger_class = getattr(sys.modules.get(_LOGGER_MODULE), "Logger", None)
-    if logger_class is None:
+    thread_keys = _install()
+    if thread_keys is None:
         yield
         return
-    formatters = sys.modules[_FORMATTER_MODULE]
-    _install(formatters.LambdaPowertoolsFormatter, logger_class)
-    thread_keys = formatters.THREAD_LOCAL_KEYS
     thread_token = thread_keys.set(dict(thread_keys.get()))
     token = _formats.set({})
     try:

@@ -1,6 +1,8 @@
 """The keys that a handler appends to a Powertools logger stay with its own message."""
 
 import json
+import subprocess
+import sys
 import threading
 import uuid
 
@@ -68,3 +70,23 @@ def test_a_logger_created_in_the_handler_has_no_keys_from_the_previous_message(c
 
     deliver_together(handle, concurrency=1)
     assert [(line["service"], line.get("order")) for line in lines_of(capsys)] == [(service, None)] * 5
+
+
+FIRST_IMPORT = """
+from claim_check.testing import run
+
+def handle(message):
+    from aws_lambda_powertools import Logger
+
+    logger = Logger(service="shop")
+    logger.info("begins")
+    logger.append_keys(order=message.message_id)
+
+run(handle)
+run(handle)
+"""
+
+
+def test_a_handler_that_is_the_first_to_import_powertools_leaves_no_keys():
+    lines = subprocess.check_output([sys.executable, "-c", FIRST_IMPORT], text=True).splitlines()
+    assert [json.loads(line).get("order") for line in lines] == [None, None]
