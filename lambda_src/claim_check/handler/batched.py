@@ -22,7 +22,9 @@ from typing import Any, Final, Protocol, TypeVar, overload
 
 from claim_check.errors import BatchFailed, InvalidSetting, RetryLater, Unavailable
 from claim_check.handler.libraries import close_django_connections
+from claim_check.handler.signatures import signature_of
 from claim_check.private_apis.frames import last_line, own_line, type_name
+from claim_check.private_apis.futures import is_future, wait_for_futures_in
 from claim_check.private_apis.own_code import OwnCode
 from claim_check.runtime import PerProcess
 from claim_check.sharing.permits import Permit, current_permit, unfinished_groups
@@ -36,8 +38,8 @@ _LONGEST_WAIT_SHARE: Final = 0.25
 
 _TICK_SECONDS: Final = 0.01
 
-_WAKE_SECONDS: Final = 0.1
-"""How often a waiting message checks its deadline, because a worker can change it at any time."""
+_WAKE_SECONDS: Final = 1
+"""How often a waiting message checks whether a worker has changed its deadline. Waking slows those still to join."""
 
 _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
@@ -67,7 +69,8 @@ def batched(*, size: int) -> _Decorator:
     A handler calls ``index(document)``, which returns once the batch is sent.
 
     The function returns None, or a list with one result for each item, in the same order. Each handler gets its own
-    item's result. If that's an exception, it's raised in the handler.
+    item's result. If that's an exception, it's raised in the handler. If it's a `concurrent.futures.Future`, the call
+    waits for it and raises its error. A coroutine is refused, as are results for a list that was reordered in place.
 
     If the function itself raises an error for several items, their handlers get a `claim_check.errors.BatchFailed`
     instead, which is retried. `RetryLater` and `Unavailable` reach them unchanged. From a message's third attempt or
@@ -126,9 +129,11 @@ class _Entry:
 
     def wait(self) -> object:
         while not self.is_done.is_set():
-            if self.permit is not None:
+            if self.permit is None:
+                self.is_done.wait()
+            else:
                 self.permit.deadline.check()
-            self.is_done.wait(_WAKE_SECONDS)
+                self.is_done.wait(min(_WAKE_SECONDS, self.permit.deadline.remaining()))
         result = self.result
         if isinstance(result, BaseException) or (isinstance(result, type) and issubclass(result, BaseException)):
             raise result
@@ -181,7 +186,7 @@ class _Collector:
         if inspect.isgeneratorfunction(function):
             raise InvalidSetting(f"{self._name}: is a generator function. Fix: return a list of the results")
         try:
-            inspect.signature(function, follow_wrapped=False).bind([])
+            signature_of(function).bind([])
         except ValueError:  # some compiled functions have no signature
             return
         except TypeError:
@@ -198,7 +203,23 @@ class _Collector:
             self._send([entry])
         elif (batch := self._latest.get().join(entry, permit, self._size)).entries[0] is entry:
             self._lead(batch, permit)
-        return entry.wait()
+        result = entry.wait()
+        if result is not None:
+            self._require_finished(result, permit)
+        return result
+
+    def _require_finished(self, result: object, permit: Permit | None) -> None:
+        """Wait for an item's futures and raise their errors, or its message would complete although they fail."""
+        awaitables = wait_for_futures_in(result, permit.deadline if permit else None, in_iterators=False)
+        if is_future(result):
+            result.result()  # raises if it was canceled
+        if awaitables or (inspect.isawaitable(result) and not hasattr(result, "done")):
+            for coroutine in filter(inspect.iscoroutine, awaitables):
+                coroutine.close()
+            raise InvalidSetting(
+                f"{self._name}: returned an awaitable, so its work hasn't run. Fix: await them all with "
+                "asyncio.gather(..., return_exceptions=True) in an async function, and return asyncio.run() of that"
+            )
 
     def _lead(self, batch: _Batch, permit: Permit) -> None:
         try:
@@ -240,10 +261,16 @@ class _Collector:
             return
         context = Context()  # without any one message's transaction, credentials, or log keys
         context.run(decimal.setcontext, decimal.getcontext().copy())
+        items = [entry.item for entry in entries]
         try:
-            returned = context.run(self._function, [entry.item for entry in entries])
+            returned = context.run(self._function, items)
         except Exception as error:  # noqa: BLE001 - it's raised in each handler
             returned = [error] if len(entries) == 1 else [self._shared(error, len(entries)) for _ in entries]
+        else:
+            if returned is not None and _is_reordered(items, entries):
+                fix = "sort a copy, and return the results in the order of the original list"
+                text = f"{self._name}: reordered its list, so its results could reach the wrong messages. Fix: {fix}"
+                returned = [InvalidSetting(text) for _ in entries]
         for entry, result in zip(entries, self._results(returned, len(entries)), strict=True):
             entry.finish(result)
 
@@ -267,6 +294,13 @@ class _Collector:
         failure = BatchFailed(f"{self._name}: raised {type_name(error)} at {line}, for a batch of {count} items")
         failure.__cause__ = error
         return failure
+
+
+def _is_reordered(items: list[object], entries: list[_Entry]) -> bool:
+    """Return whether a list has the same items in another order. A function may also replace or remove them."""
+    before = [id(entry.item) for entry in entries]
+    after = list(map(id, items))
+    return before != after and sorted(before) == sorted(after)
 
 
 def _is_on_event_loop() -> bool:

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import inspect
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from operator import itemgetter
 from types import FunctionType, MethodType
 from typing import Any, Final, NamedTuple, TypeAlias
+
+from annotationlib import Format
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.parameters import NAMES_OF_TX, Fit, fit_by_annotations
@@ -97,7 +98,7 @@ def _receiver_of(handler: Callable[..., Any], count: int) -> _Receiver | None:
     is_decorated = False
     while not (is_our_wrapper(handler) and hasattr(handler, FITTED)):
         try:
-            signature = _signature(handler)
+            signature = signature_of(handler)
         except (TypeError, ValueError):  # some compiled functions have no signature
             return None
         inner = _undecorated(handler)
@@ -110,12 +111,9 @@ def _receiver_of(handler: Callable[..., Any], count: int) -> _Receiver | None:
     return None
 
 
-def _signature(handler: Callable[..., Any]) -> inspect.Signature:
-    if sys.version_info >= (3, 14):  # which would otherwise fail on a name that's imported only for type checkers
-        from annotationlib import Format
-
-        return inspect.signature(handler, follow_wrapped=False, annotation_format=Format.FORWARDREF)
-    return inspect.signature(handler, follow_wrapped=False)
+def signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    """Return a function's own signature, even if an annotation has a name that's imported only for type checkers."""
+    return inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF)
 
 
 def _plain_function(handler: Any) -> Any:

@@ -26,8 +26,8 @@ _DICTS: Final[tuple[type[Any], ...]] = (dict, getattr(builtins, "frozendict", di
 _COLLECTIONS: Final = (list, tuple, set, frozenset, deque, KeysView, ValuesView)
 
 _RETURNED_FAILURE: Final = (
-    "the handler returned a future or task that failed with this error. Fix: if the handler has already dealt with "
-    "the failure, don't return that future or task"
+    "the handler or its @batched function returned a future or task that failed with this error. Fix: if the failure "
+    "has already been dealt with, don't return that future or task"
 )
 _NOT_SUBMITTED: Final = (
     "the handler returned a pool.map() with buffersize, which runs later items only as its results are read. Fix: use "

@@ -6,9 +6,10 @@ import subprocess
 import sys
 import threading
 from collections import Counter
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from contextvars import ContextVar
+from unittest.mock import Mock
 
 import pytest
 from freezegun import freeze_time
@@ -306,6 +307,81 @@ def test_any_other_result_fails_every_message(returned, found):
     assert [f"returned {found}." in error for error in errors] == [True, True]
 
 
+@pytest.mark.parametrize("wrap", [lambda future: future, lambda future: {"parts": [future]}], ids=["alone", "nested"])
+def test_a_returned_future_that_fails_fails_its_own_message(wrap):
+    returned = []
+
+    def send(item):
+        if item == "e01":
+            raise PermanentError
+
+    with ThreadPoolExecutor(1) as pool:
+        api = Api(lambda items: [wrap(pool.submit(send, item)) for item in items])
+        result = run_batch(lambda message: returned.append(api.send(message.message_id)), events(3), batch_size=3)
+    assert list(result.dead_letters) == ["e01"]
+    assert [type(one) for one in returned] == [type(wrap(Future()))] * 2
+
+
+@pytest.mark.parametrize("is_canceled", [False, True])
+def test_a_returned_future_that_never_runs_fails_its_message(is_canceled):
+    permits, future = [], Future()
+
+    def respond(_items):
+        if is_canceled:
+            future.cancel()
+        else:
+            permits[-1].deadline.close()
+        return [future]
+
+    def handle(message):
+        permits.append(current_permit.get())
+        Api(respond).send(message.message_id)
+
+    error = run(handle, max_attempts=1).error
+    assert type(error).__name__ == ("CancelledError" if is_canceled else "DeadlineExceeded")
+
+
+def test_returned_coroutines_are_refused_with_a_fix_that_works():
+    async def send(item):
+        if item == "e01":
+            raise PermanentError
+
+    async def send_all(items):
+        return await asyncio.gather(*map(send, items), return_exceptions=True)
+
+    result = run_batch(Api(lambda items: list(map(send, items))).handle, events(3), batch_size=3)
+    assert (len(result.dead_letters), "asyncio.gather" in str(result.error)) == (3, True)
+    result = run_batch(Api(lambda items: asyncio.run(send_all(items))).handle, events(3), batch_size=3)
+    assert list(result.dead_letters) == ["e01"]
+
+
+def test_results_for_a_reordered_list_reach_no_message():
+    def respond(items):
+        items.reverse()
+        return [PermanentError() if item == "e00" else None for item in items]
+
+    api = Api(respond)
+    result = run_batch(api.handle, events(2), batch_size=2)
+    assert (api.sizes, list(result.dead_letters)) == ([2, 2, 1, 1], ["e00"])
+
+
+def replace_items(items):
+    items[:] = map(str.upper, items)
+    return items
+
+
+@pytest.mark.parametrize("respond", [list.reverse, lambda items: [items.pop(0) for _ in items[:]], replace_items])
+def test_a_function_may_change_its_list_if_no_result_can_go_astray(respond):
+    api = Api(respond)
+    assert (run_batch(api.handle, events(3), batch_size=3).dead_letters, api.sizes) == ({}, [3])
+
+
+def test_a_waiting_message_rarely_wakes(monkeypatch):
+    entry, waits = collector._Entry("item", Mock(**{"deadline.remaining.return_value": 30})), []
+    monkeypatch.setattr(entry.is_done, "wait", lambda seconds: (waits.append(seconds), entry.finish("result")))
+    assert (entry.wait(), waits) == ("result", [1])
+
+
 def test_the_shared_error_has_the_functions_error_as_its_cause():
     error, causes = ValueError(), []
     api = Api(raising(error, for_item="e00"))
@@ -414,6 +490,14 @@ def generator_function(items):
 def test_a_function_that_cannot_work_is_rejected_at_import(size, function, words):
     with pytest.raises(InvalidSetting, match=words):
         batched(size=size)(function)
+
+
+def test_an_annotation_may_be_imported_only_for_type_checkers():
+    @batched(size=2)
+    def send(documents: list[Document]) -> list[Answer]:  # noqa: F821 - as under TYPE_CHECKING
+        return documents
+
+    assert send("a") == "a"
 
 
 def test_a_call_on_the_event_loop_is_rejected_even_for_one_message():
