@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
+import sys
 import typing
 from collections.abc import Callable, Sequence
 from enum import Enum
 from inspect import Parameter
 from types import SimpleNamespace, UnionType
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias
+from typing import Annotated, Any, Final, NamedTuple, NewType, TypeAlias, TypeVar
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.message import Message
@@ -27,6 +28,10 @@ _NOT_A_MODEL: Final = (
     "one of those. With Message, read the payload with a method such as json() or read()"
 )
 _TWO_MODELS: Final = "{name}: `{parameter}` is a second model. Fix: take one model, and give any other a default"
+_HAS_DEFAULT: Final = (
+    "{name}: `{parameter}` is a model with a default, so it would get the transaction. Fix: remove the default if it's "
+    "the payload, or else put `*` before it"
+)
 _UNFILLED: Final = (
     "{name}: nothing is passed for `{parameter}`. Fix: besides the payload, take only `message` and `tx`, by "
     "position, and give any other parameter a default"
@@ -46,6 +51,8 @@ class _Kind(Enum):
     PAYLOAD = "payload"
     ANYTHING = "anything"
     UNRESOLVED = "unresolved"
+    UNRESOLVED_MODEL = "model, beside a name that's unresolved"
+    OPTIONAL_MODEL = "model with a default"
     OTHER_CLASS = "other class"
 
 
@@ -78,6 +85,8 @@ def fit_by_annotations(
     models = [wish for wish in wishes[: 2 if is_decorated else None] if wish.kind is _Kind.PAYLOAD]
     is_message_later = any(wish.kind is _Kind.MESSAGE for wish in wishes[1:]) and wishes[0].kind is _Kind.TX
     if not models and not is_message_later:
+        if len(wishes) > 1 and not is_decorated:
+            _check_second(wishes[1], name)
         return None
 
     kinds = _filled(wishes)
@@ -88,10 +97,10 @@ def fit_by_annotations(
     places = [(_Kind.MESSAGE, _Kind.TX, _Kind.PAYLOAD).index(kind) for kind in kinds]
     if _Kind.PAYLOAD not in kinds:
         return lambda arguments: [arguments[place] for place in places]
-    model = _parsable(models[0], name)
+    parse = _parsing(models[0], name)
 
     def fit(arguments: tuple[Any, ...]) -> list[object]:
-        available = (*arguments, arguments[0].parse(model))  # parsed for each call, because a handler may change it
+        available = (*arguments, parse(arguments[0]))  # parsed for each call, because a handler may change it
         return [available[place] for place in places]
 
     return fit
@@ -99,12 +108,18 @@ def fit_by_annotations(
 
 def _check_first(wish: _Wish, name: str, *, is_decorated: bool) -> None:
     """Refuse a first parameter that would get the message, although it seems to want the payload."""
-    if not _is_required(wish.parameter):
-        return
     if wish.kind is _Kind.UNRESOLVED:
         raise InvalidSetting(_UNRESOLVED.format(name=name, parameter=wish.parameter.name))
-    if wish.kind is _Kind.OTHER_CLASS and not is_decorated:
+    if wish.kind is _Kind.OTHER_CLASS and _is_required(wish.parameter) and not is_decorated:
         raise InvalidSetting(_NOT_A_MODEL.format(name=name, parameter=wish.parameter.name))
+
+
+def _check_second(wish: _Wish, name: str) -> None:
+    """Refuse a second parameter that would get the transaction, although it mentions a model."""
+    if wish.kind is _Kind.UNRESOLVED_MODEL:
+        raise InvalidSetting(_UNRESOLVED.format(name=name, parameter=wish.parameter.name))
+    if wish.kind is _Kind.OPTIONAL_MODEL:
+        raise InvalidSetting(_HAS_DEFAULT.format(name=name, parameter=wish.parameter.name))
 
 
 def _filled(wishes: list[_Wish]) -> list[_Kind]:
@@ -138,38 +153,64 @@ def _wish_of(parameter: Parameter, namespace: dict[str, Any], *, is_first: bool)
     """Resolve one annotation by itself, because `Message` and `Transaction` are often imported only for checkers."""
     if parameter.name in {"tx", "_tx"}:
         return _Wish(parameter, _Kind.TX, None)
-    holder = SimpleNamespace(__annotations__={"it": parameter.annotation})
     try:
-        annotation = typing.get_type_hints(holder, namespace, include_extras=True)["it"]
-        kind = _kind_of(annotation)  # this evaluates a `type` statement, which may also be recursive
-    except Exception:  # noqa: BLE001 - an annotation can be any expression
-        annotation, kind = None, _kind_in_text(str(parameter.annotation))
+        annotation = _evaluated(parameter.annotation, namespace)
+        kind = _kind_of(annotation)  # this evaluates a `type` statement
+    except Exception as error:  # an annotation can be any expression
+        is_failed_import = isinstance(error.__cause__, ImportError)  # Python marks a lazy import's error this way
+        if is_failed_import and (is_first or _is_required(parameter)):
+            raise
+        annotation, kind = None, _kind_in_text(str(parameter.annotation), namespace)
         if is_first and kind is not _Kind.MESSAGE:  # it may be a model, even with a name such as CardTransaction
             return _Wish(parameter, _Kind.UNRESOLVED, None)
-    if kind is _Kind.PAYLOAD and not _is_required(parameter):
-        kind = _Kind.OTHER_CLASS
+    if kind is _Kind.PAYLOAD and not is_first and not _is_required(parameter):
+        kind = _Kind.OPTIONAL_MODEL
     if kind is not _Kind.PAYLOAD:
         kind = _KINDS_BY_NAME.get(parameter.name, kind)
     return _Wish(parameter, kind, annotation)
 
 
-def _kind_in_text(annotation: str) -> _Kind:
-    if re.search(r"\bMessage\b", annotation):
+def _evaluated(annotation: object, namespace: dict[str, Any]) -> Any:
+    holder = SimpleNamespace(__annotations__={"it": annotation})
+    return typing.get_type_hints(holder, namespace, include_extras=True)["it"]
+
+
+def _kind_in_text(annotation: str, namespace: dict[str, Any]) -> _Kind:
+    names = re.findall(r"\w+", annotation)
+    if "Message" in names:
         return _Kind.MESSAGE
-    return _Kind.TX if re.search(r"Transaction\b", annotation) else _Kind.UNRESOLVED
+    if any(_kind_of_class(namespace.get(name)) is _Kind.PAYLOAD for name in names):
+        return _Kind.UNRESOLVED_MODEL
+    return _Kind.TX if any(name.endswith("Transaction") for name in names) else _Kind.UNRESOLVED
 
 
-def _kind_of(annotation: Any) -> _Kind:
-    annotation = getattr(annotation, "__value__", annotation)  # of a `type` statement
-    origin, members = typing.get_origin(annotation), typing.get_args(annotation)
+def _kind_of(annotation: Any, enclosing: tuple[object, ...] = ()) -> _Kind:
+    """Follow an annotation to its classes. ``enclosing`` has the aliases on the way, which may be recursive."""
+    origin, members = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
     if origin is Annotated:
-        return _kind_of(members[0])
-    kinds = {_kind_of(member) for member in members}
-    if origin in {typing.Union, UnionType}:
+        return _kind_of(members[0], enclosing)
+    kinds = {_kind_of(member, enclosing) for member in members}
+    if members and origin in (typing.Union, UnionType):
         return next(kind for kind in _Kind if kind in kinds)
     if _Kind.PAYLOAD in kinds:  # such as list[Order]
         return _Kind.PAYLOAD
-    return _kind_of_class(origin or annotation)
+    meanings = [] if origin in enclosing else _meanings_of(origin)
+    if not meanings:
+        return _kind_of_class(origin)
+    namespace = getattr(sys.modules.get(origin.__module__), "__dict__", {})  # for names in quotes
+    kinds = {_kind_of(_evaluated(meaning, namespace), (*enclosing, origin)) for meaning in meanings}
+    return next(kind for kind in _Kind if kind in kinds)
+
+
+def _meanings_of(name: Any) -> Sequence[object]:
+    """Return the types that an alias, a `NewType`, or a type variable stands for."""
+    if isinstance(name, NewType):
+        return [name.__supertype__]
+    if isinstance(name, TypeVar):
+        if name.has_default():
+            return [name.__default__]
+        return [name.__bound__] if name.__bound__ else name.__constraints__
+    return [name.__value__] if type(name).__name__ == "TypeAliasType" else []  # typing_extensions has one too
 
 
 def _kind_of_class(kind: object) -> _Kind:
@@ -183,14 +224,16 @@ def _kind_of_class(kind: object) -> _Kind:
     return _Kind.PAYLOAD if is_model else _Kind.OTHER_CLASS
 
 
-def _parsable(wish: _Wish, name: str) -> Any:
-    """Return a parameter's model, after preparing its parser, so that a mistake shows when the handler loads."""
+def _parsing(wish: _Wish, name: str) -> Callable[[Any], object]:
+    """Return how to parse a message for a parameter. The parser is built now, so that a mistake shows at load time."""
     try:
-        from claim_check.payloads.model_parsing import parser_of  # pydantic is optional
+        from claim_check.payloads.model_parsing import ModelOfEvent, Parser  # pydantic is optional
     except ImportError as error:
         raise InvalidSetting(_NO_PYDANTIC.format(name=name, parameter=wish.parameter.name)) from error
     try:
-        parser_of(wish.annotation)
+        parser = Parser(wish.annotation)
+    except InvalidSetting as error:
+        raise InvalidSetting(f"{name}: {error}") from None
     except Exception as error:
         raise InvalidSetting(_UNPARSABLE.format(name=name, parameter=wish.parameter.name)) from error
-    return wish.annotation
+    return lambda message: message.parse(ModelOfEvent(parser, message.event_type))

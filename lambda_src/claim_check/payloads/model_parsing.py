@@ -6,17 +6,20 @@ import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from decimal import Decimal
 from functools import cached_property, lru_cache, partial
 from sys import getsizeof
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import SchemaValidator, core_schema
 
-from claim_check.errors import InvalidPayload, PayloadTooLarge
+from claim_check.errors import InvalidPayload, InvalidSetting, PayloadTooLarge
 from claim_check.payloads import parsing
 from claim_check.payloads.lost_values import LostValues, require_exact_integers
+from claim_check.payloads.model_checks import require_validation
+from claim_check.payloads.model_unions import ModelUnion
 from claim_check.payloads.nested import NOT_FOR_PARSING, Schema, attributes_of, fields_in, leaves_of, schemas_in
 from claim_check.spec.limits import MIB
 
@@ -48,6 +51,12 @@ _LEFT_AS_TEXT: Final = (
     "date | str as a string. Fix: send such numbers as strings, or give that field a single type"
 )
 
+_TWINS: Final = (
+    "the payload fits both {} and {}, which have the same fields, so it's unknown which one it is. Fix: give each "
+    "event type a function that takes one model, with a Router, or give the models a Literal field that the "
+    "publisher sets"
+)
+
 _ITEMS: Final = {"list": "items_schema", "set": "items_schema", "frozenset": "items_schema", "dict": "values_schema"}
 _SCALARS: Final = frozenset({"str", "int", "float", "bool"})
 
@@ -61,18 +70,26 @@ _ESTIMATED_BYTES: Final = 600
 """The bytes of each instance that the estimate from the text already covers."""
 
 
-class _Parser:
-    def __init__(self, model: Any) -> None:
+class Parser:
+    """Parses payloads as one type. Creating it raises `InvalidSetting` if pydantic wouldn't validate that type."""
+
+    def __init__(self, model: Any, narrowed: Schema | None = None) -> None:
+        """``narrowed`` replaces the schema of a union with that of some of its members."""
         self._model = model
-        self._adapter: TypeAdapter[Any] = TypeAdapter(model)
-        self._schema = self._adapter.core_schema
+        adapter: TypeAdapter[Any] = TypeAdapter(model)
+        self._schema: Schema = narrowed or adapter.core_schema
+        require_validation(self._schema)
+        self._validator: Any = SchemaValidator(narrowed) if narrowed else adapter.validator
         parts = [part for part, _ in schemas_in(self._schema)]
         self._types = {part["type"] for part in parts}
         self._widest = max(1, *(len(fields_in(part)) for part in parts))
         self._lost_values = LostValues(self._schema)
+        union = ModelUnion(self._schema)
+        self._union = union if len(union.classes) > 1 and narrowed is None else None
+        self._narrowed: dict[frozenset[type], Parser] = {}
 
-    def read(self, payload: Payload) -> Any:
-        validator: Any = self._adapter
+    def read(self, payload: Payload, event_type: str = "") -> Any:
+        validator = self._validator
         estimate = partial(parsing.json_memory, dict_bytes=_OBJECT_BYTES)
         if payload.length * (self._widest * _FIELD_BYTES + _OBJECT_BYTES) <= _NEGLIGIBLE_BYTES:
             content = payload.read_from(0)
@@ -92,10 +109,30 @@ class _Parser:
             result = self._validated(validator, document)
         except ValidationError as error:
             raise InvalidPayload(self._describe(error)) from error
+        if union := self._union:
+            named = union.named.get(event_type)
+            if named and union.could_be(type(result), named, document):
+                del result, document
+                return self._narrowed_to(union, named).read(payload)
+            if union.twins and not (named and type(result) in named):
+                self._require_no_twin(union, result, document)
         self._lost_values.check(result, document)
         if "int" in self._types:
             require_exact_integers(result, document)
         return result
+
+    def _narrowed_to(self, union: ModelUnion, classes: frozenset[type]) -> Parser:
+        if classes not in self._narrowed:
+            self._narrowed[classes] = Parser(self._model, union.narrowed_to(classes))
+        return self._narrowed[classes]
+
+    def _require_no_twin(self, union: ModelUnion, result: object, document: str) -> None:
+        """Raise `InvalidSetting` if the union's order alone has decided. A shared validator can tell twins apart."""
+        for kind in union.twins.keys() & set(map(type, result) if isinstance(result, list) else [type(result)]):
+            others = self._narrowed_to(union, union.classes - {kind})
+            with suppress(ValidationError):
+                others._failing_fast.validate_json(document)  # noqa: SLF001 - an instance of this class
+                raise InvalidSetting(_TWINS.format(kind.__name__, union.twins[kind].__name__))
 
     @cached_property
     def _failing_fast(self) -> SchemaValidator:
@@ -117,7 +154,7 @@ class _Parser:
             return result
         if not _has_inexact_float(document):
             return result
-        if validator is not self._adapter:
+        if validator is not self._validator:
             validator = self._failing_fast  # the result has been measured
         strings, numbers = _census(result) if "union" in self._types else (None, Counter())
         del result
@@ -134,7 +171,7 @@ class _Parser:
 
     def _describe(self, error: ValidationError) -> str:
         """List the invalid fields with their error types. Pydantic's own messages can quote values."""
-        title = self._adapter.validator.title
+        title = self._validator.title
         if error.error_count() > _MAX_LISTED_ERRORS:
             return f"payload: not a valid {title}: {error.error_count():,} values are invalid"
         problems = error.errors(include_url=False, include_input=False, include_context=False)
@@ -147,11 +184,23 @@ class _Parser:
         return f"payload: not a valid {title}: {'; '.join(shown)}"
 
 
-parser_of: Final = lru_cache(maxsize=256)(_Parser)
+class ModelOfEvent(NamedTuple):
+    """What a typed handler passes to ``parse()`` in place of its model."""
+
+    parser: Parser
+    event_type: str
+
+
+@lru_cache(maxsize=256)
+def _parser_of(model: Any, _spelling: str) -> Parser:
+    """``A | B`` equals ``B | A``, but pydantic prefers the first, so the cache also compares their spellings."""
+    return Parser(model)
 
 
 def read_model(payload: Payload, model: Any) -> Any:
-    return parser_of(model).read(payload)
+    if type(model) is ModelOfEvent:
+        return model.parser.read(payload, model.event_type)
+    return _parser_of(model, "" if isinstance(model, type) else repr(model)).read(payload)
 
 
 def _has_inexact_float(document: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections import deque
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 Schema: TypeAlias = Mapping[str, Any]
 
@@ -15,6 +15,26 @@ NOT_FOR_PARSING: Final = frozenset(
 """The keys of a core schema that hold the application's data, or that only affect serialization."""
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+
+
+class ModelField(NamedTuple):
+    """One field of a pydantic model or a dataclass."""
+
+    name: str
+    written_key: str
+    is_written: bool
+    paths: list[list[Any]]
+    """Where pydantic looks for the field's value, in order. A field with ``init=False`` has none."""
+    schema: Schema
+
+    @property
+    def has_default(self) -> bool:
+        return bool(self.schema["type"] == "default")
+
+    @property
+    def is_renamed(self) -> bool:
+        """Whether the field has an alias that's only for writing."""
+        return self.written_key != self.name
 
 
 def schemas_in(part: object, config: Schema | None = None) -> Iterator[tuple[Schema, Schema]]:
@@ -34,6 +54,25 @@ def fields_in(schema: Schema) -> Mapping[str, Schema]:
     if schema["type"] == "dataclass-args":
         return {field["name"]: field for field in schema["fields"]}
     return dict(schema["fields"]) if schema["type"] in {"model-fields", "typed-dict"} else {}
+
+
+def fields_of(model: Schema, config: Schema) -> list[ModelField]:
+    """Return the fields of a class, given its schema and configuration."""
+    listing = (part for part, _ in schemas_in(model) if part["type"] in {"model-fields", "dataclass-args"})
+    own_fields = {} if model.get("root_model") else next(map(fields_in, listing), {})
+    fields = []
+    for name, field in own_fields.items():
+        alias = (field.get("validation_alias") if config.get("validate_by_alias", True) else None) or name
+        paths = [[alias]] if isinstance(alias, str) else alias if isinstance(alias[0], list) else [alias]
+        if config.get("validate_by_name") or config.get("populate_by_name"):
+            paths = [*paths, [name]]
+        written = field.get("serialization_alias") or name
+        if model["type"] == "dataclass" and [written] in paths:
+            written = name  # this library publishes a dataclass without its aliases
+        if field.get("init") is False:
+            paths = []
+        fields.append(ModelField(name, written, not field.get("serialization_exclude"), paths, field["schema"]))
+    return fields
 
 
 def attributes_of(value: Any) -> dict[str, Any] | None:

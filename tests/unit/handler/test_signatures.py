@@ -4,12 +4,14 @@
 import __future__
 
 import sys
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from decimal import Decimal
 from functools import partial, wraps
-from typing import Annotated, Any, Protocol
+from typing import Annotated, Any, ClassVar, Literal, NewType, Protocol, TypeAliasType
 
 import pytest
-from pydantic import BaseModel, Field
+from pydantic import AfterValidator, BaseModel, Field, RootModel, create_model, field_validator
 
 from claim_check import Event, InvalidSetting, Message, Router, Table, Transaction, expecting
 from claim_check.testing import run, run_batch, run_ingest, run_uploads
@@ -155,7 +157,7 @@ def injecting(function):
 def define(source, *, is_postponed=False):
     """Return the `handle` that some source defines. If it ends in a signature, the function notes its arguments."""
     known = [Annotated, Any, Field, HasId, Message, Order, Refund, Service, Transaction, Unparsable, expecting]
-    known += [forwarding, injecting, note, parsing, parsing_by_the_same_name, partial]
+    known += [Iterable, NewType, Sequence, forwarding, injecting, note, parsing, parsing_by_the_same_name, partial]
     namespace = {"__name__": "shop", **{one.__name__: one for one in known}}
     if source.endswith(")") and "note(" not in source:
         source += ": note(*locals().values())"
@@ -193,9 +195,17 @@ TYPED = {
     "def f(a: int, b: Order): note(a, b)\nhandle = partial(f, 1)": "int Order",
     "class A:\n def f(self, a: Order, tx): note(a, tx)\nhandle = A().f": "Order Transaction",
     "class A:\n def __call__(self, a: Order): note(a)\nhandle = A()": "Order",
+    "type A = Order\ntype B = A\ndef handle(a: B)": "Order",
+    "type A = Order\ntype B = A\ndef handle(a, b: B)": "Message Order",
+    "type Maybe[T] = T | None\ndef handle(a: Maybe[Order])": "Order",
+    "type Tree = Order | list[Tree]\ndef handle(a, b: Tree)": "Message Order",
+    "A = NewType('A', Order)\ndef handle(a: A)": "Order",
+    "from typing import TypeVar\nT = TypeVar('T', bound=Order)\ndef handle(a: T)": "Order",
+    "def handle(a: Order | None = None)": "Order",
     # None of these asks the library for the payload.
     "def handle(a: 'cc.Message', b: 'Tx')": "Message Transaction",
     "def handle(a: Message | None, b: Any)": "Message Transaction",
+    "type A = Message\ntype B = A\ndef handle(a: B, *, b: Refund = None)": "Message NoneType",
     "def handle(a: HasId)": "Message",
     "def handle(message: dict)": "Message",
     "def handle(a, tx: Refund)": "Message Transaction",
@@ -244,6 +254,11 @@ def test_an_alias_that_cannot_be_followed_to_its_end_asks_for_nothing(value):
         ("def handle(a: list['Elsewhere'])", "`a` can't be resolved"),
         ("def handle(a: 'CardTransaction', tx)", "`a` can't be resolved"),
         ("def handle(transaction: 'Elsewhere', tx)", "`transaction` can't be resolved"),
+        ("def handle(a, b: 'Order | Elsewhere')", "`b` can't be resolved"),
+        ("def handle(a, b: Order | Elsewhere)", "`b` can't be resolved"),
+        ("type A = Order.Missing\ndef handle(a: A)", "`a` can't be resolved"),
+        ("def handle(a, b: Order = None)", "`b` is a model with a default"),
+        ("def handle(a: Iterable[Order])", "the payload's type has an Iterable.* Fix: use list"),
         ("def handle(a: dict, tx)", "`a` isn't Message, a pydantic 2 model, or a dataclass"),
         ("def handle(a: list[Message])", "`a` isn't Message"),
         ("def handle(a: Unparsable)", "pydantic can't parse the type of `a`"),
@@ -252,6 +267,34 @@ def test_an_alias_that_cannot_be_followed_to_its_end_asks_for_nothing(value):
 def test_a_typed_signature_that_cannot_be_filled_is_rejected_when_it_loads(source, text, load):
     with pytest.raises(InvalidSetting, match=f"handler shop:handle: .*{text}"):
         load(define(source))
+
+
+@pytest.mark.parametrize("is_postponed", [False, True])
+@pytest.mark.parametrize("parameters", ["a: Model", "a, b: Model | None", "a: Alias"])
+def test_the_error_of_a_models_lazy_import_is_raised_when_it_loads(parameters, is_postponed, tmp_path, monkeypatch):
+    (tmp_path / "broken_models.py").write_text("raise KeyError('TABLE')")
+    monkeypatch.syspath_prepend(tmp_path)
+    source = f"lazy from broken_models import Model\ntype Alias = Model\ndef handle({parameters})"
+    with pytest.raises(KeyError, match="TABLE"):
+        routed(define(source, is_postponed=is_postponed))
+
+
+Quoted = TypeAliasType("Quoted", "Order | None")
+
+
+def test_an_alias_may_name_its_model_in_quotes():
+    def handle(order: Quoted):
+        note(order)
+
+    assert (run(handle, {"id": "o-1"}).error, seen) == (None, ["Order"])
+
+
+@pytest.mark.parametrize("annotation", [list[Order], tuple[Order, ...], Sequence[Order]])
+def test_a_handler_can_loop_twice_over_its_items(annotation):
+    def handle(orders: annotation):
+        seen.extend(order.id for _ in range(2) for order in orders)
+
+    assert (run(handle, [{"id": "o-1"}]).error, seen) == (None, ["o-1", "o-1"])
 
 
 def test_a_dataclass_is_rejected_when_it_loads_if_pydantic_is_missing(monkeypatch):
@@ -287,3 +330,132 @@ def test_a_decorator_that_passes_the_message_for_a_model_is_named_as_the_cause()
 def test_the_annotations_of_an_ingests_functions_ask_for_nothing():
     run_ingest(define("def handle(a: Refund, b, c)"), print, ("a", b"1"))
     assert "Refund" not in seen[0]
+
+
+# --- Unions -----------------------------------------------------------------------------------------------------------
+
+
+def model(name, base=None, **fields):
+    return create_model(name, __base__=base, **fields)
+
+
+class Entry(BaseModel):
+    cents: int
+    sign: ClassVar[int] = 0
+
+    @field_validator("cents")
+    @classmethod
+    def has_sign(cls, cents):
+        assert cents * cls.sign >= 0
+        return cents
+
+
+class Gain(Entry):
+    sign = 1
+
+
+class Loss(Entry):
+    sign = -1
+
+
+@dataclass
+class Lent:
+    cents: int
+    note: str = ""
+
+
+@dataclass
+class Repaid:
+    note: str = ""
+    cents: int = 0
+
+
+@dataclass(kw_only=True)
+class Owed:
+    note: str = ""
+    cents: int
+
+
+Credited = model("Credited", Entry)
+Debited = model("Debited", Entry)
+CreditedV2 = model("CreditedV2", Entry, currency=(str, ...))
+DebitedV2 = model("DebitedV2", Entry, currency=(str, ...))
+Noted = model("Noted", Entry, note=(str, ""))
+Positive = model("Positive", cents=(int, Field(gt=0)))
+Paid = model("Paid", Entry, kind=(Literal["paid"], "paid"))
+Due = model("Due", Entry, kind=(Literal["due"], "due"))
+Many = model("Many", RootModel[list[Credited]])
+Posted = TypeAliasType("Posted", Credited | Debited)
+Nested = TypeAliasType("Nested", Posted | list["Nested"] | None)
+Renamed = TypeAliasType("Renamed", Posted)
+Thread = model("Thread", replies=(list["Thread"], []))
+Topic = model("Topic", replies=(list["Topic"], []))
+
+CENTS = {"cents": 4}
+
+
+def handled(annotation, event_type, payload):
+    def handle(entry: annotation):
+        note(entry)
+
+    return run(handle, payload, event_type=event_type)
+
+
+@pytest.mark.parametrize(
+    "annotation, event_type, payload, expected",
+    [
+        (Credited | Debited, "Debited", CENTS, "Debited"),
+        (Credited | Debited, "Credited", CENTS, "Credited"),
+        (Nested, "Debited", CENTS, "Debited"),
+        (Renamed | list[Renamed] | dict[str, Posted], "Debited", CENTS, "Debited"),
+        (Annotated[Credited | Debited, Field(union_mode="left_to_right")], "Debited", CENTS, "Debited"),
+        (Lent | Repaid, "Repaid", CENTS, "Repaid"),
+        (Noted | Debited, "Debited", CENTS, "Debited"),
+        (Lent | Debited, "Debited", CENTS, "Debited"),
+        (Paid | Due, "Due", CENTS, "Due"),
+        (Credited | CreditedV2 | Debited | DebitedV2, "Debited", CENTS | {"currency": "EUR"}, "DebitedV2"),
+        (Credited | Positive, "Positive", {"cents": -4}, None),
+        (Credited | DebitedV2, "Debited", CENTS, None),
+        # The payload decides.
+        (Debited | DebitedV2, "Debited", CENTS | {"currency": "EUR"}, "DebitedV2"),
+        (Debited | model("DebitedV2", cents=(Decimal, ...)), "Debited", {"cents": "0.5"}, "DebitedV2"),
+        (model("Debited", DebitedV2) | model("DebitedV1", Entry), "Debited", CENTS, "DebitedV1"),
+        (Debited | Noted, "Debited", CENTS | {"note": "a"}, "Noted"),
+        (Debited | Order, "Debited", {"id": "o-1"}, "Order"),
+        (Paid | Due, "Paid", CENTS | {"kind": "due"}, "Due"),
+        (Annotated[Paid | Due, Field(discriminator="kind")], "Paid", CENTS | {"kind": "due"}, "Due"),
+        (Debited | Many, "Debited", [CENTS], "Many"),
+        (Debited | list[Debited], "Debited", [CENTS], "list"),
+        (Entry | list[Debited], "Debited", CENTS, "Entry"),
+        (Gain | Loss, "Posted", {"cents": -4}, "Loss"),
+        (Gain | Loss, "Posted", CENTS, "Gain"),
+        (Positive | Debited, "Posted", CENTS, "Positive"),
+        (Credited | Debited | Order, "Posted", {"id": "o-1"}, "Order"),
+    ],
+)
+def test_the_event_type_chooses_from_a_union_unless_the_payload_does(annotation, event_type, payload, expected):
+    result = handled(annotation, event_type, payload)
+    assert (result.dead_lettered, seen) == ((None, [expected]) if expected else ("InvalidPayload", []))
+
+
+def test_a_validator_around_a_union_also_gets_the_member_that_the_event_type_names():
+    handled(Annotated[Posted, AfterValidator(lambda entry: seen.append(type(entry)) or entry)], "Debited", CENTS)
+    assert seen[-2:] == [Debited, "Debited"]
+
+
+@pytest.mark.parametrize(
+    "annotation, payload",
+    [(Posted, CENTS), (Lent | Owed, CENTS), (Thread | Topic, {}), (list[Credited | Debited], [CENTS])],
+)
+def test_a_union_is_refused_if_nothing_tells_its_members_apart(annotation, payload):
+    error = handled(annotation, "entry.debited", payload).error
+    assert (type(error), "Literal field" in str(error), seen) == (InvalidSetting, True, [])
+    assert type(run(lambda message: message.parse(annotation), payload).error) is InvalidSetting
+    assert (handled(Paid | Due, "entry.debited", CENTS | {"kind": "due"}).error, seen) == (None, ["Due"])
+
+
+def test_each_union_keeps_its_own_order():
+    for annotation in (Positive | Debited, Debited | Positive):
+        handled(annotation, "Posted", CENTS)
+        run(partial(lambda union, message: note(message.parse(union)), annotation), CENTS)
+    assert seen == ["Positive", "Positive", "Debited", "Debited"]

@@ -1,9 +1,10 @@
 """`parse` raises an error if a model can't read back what it wrote, or would round an integer."""
 
-from dataclasses import asdict, dataclass
-from datetime import date
+from dataclasses import asdict, dataclass, field
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Annotated
+from uuid import UUID, uuid4
 
 import pydantic
 import pytest
@@ -172,6 +173,46 @@ def test_a_dataclass_is_published_without_the_alias_that_it_reads():
 
     with pytest.raises(InvalidPayload, match="writes the key 'net_cents' but reads 'netCents'"):
         round_trip(Invoice(netCents=150))
+
+
+@pytest.mark.parametrize("decorate", [dataclass, pydantic.dataclasses.dataclass])
+@pytest.mark.parametrize("default", [{"default_factory": uuid4}, {"default": None}])
+def test_a_field_outside_init_gets_an_error_whose_fix_works(decorate, default):
+    def sent(**options):
+        @decorate
+        class Placed:
+            cents: int
+            event_id: UUID | None = field(**options, **default)
+
+        placed = Placed(4)
+        placed.event_id = UUID(int=7)
+        return placed
+
+    with pytest.raises(InvalidPayload, match=r"Placed\.event_id.* Fix: replace init=False with kw_only=True"):
+        round_trip(sent(init=False))
+    assert round_trip(sent(kw_only=True)).event_id == UUID(int=7)
+
+
+@dataclass
+class Derived:
+    cents: int
+    double: int = field(init=False)
+    triple: int = field(init=False, default=0)
+    parts: list[int] = field(init=False, default_factory=list)
+    euros: Decimal = field(init=False, default_factory=lambda: Decimal(0))
+    due: datetime = field(init=False, default_factory=lambda: datetime.now(UTC))
+    kind: str = field(init=False, default="derived")
+
+    def __post_init__(self):
+        self.double, self.triple, self.euros = 2 * self.cents, 3 * self.cents, Decimal(self.cents) / 100
+        self.parts.append(self.cents)
+        self.due = datetime(2026, 7, self.cents, tzinfo=UTC)
+
+
+def test_a_field_that_post_init_derives_is_not_lost():
+    assert round_trip(Derived(4)) == Derived(4)
+    stale = asdict(Derived(4)) | {"double": 1, "triple": 1, "parts": []}
+    assert parse(Event.json(stale, event_type="Filed", tenant_id="acme").payload, Derived) == Derived(4)
 
 
 # --- Tiny numbers -----------------------------------------------------------------------------------------------------

@@ -1,18 +1,20 @@
 """How `rows()` fills a pydantic model."""
 
 import json
-from dataclasses import make_dataclass
+from collections.abc import Iterable
+from dataclasses import field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import IntEnum
 from typing import Annotated, Any, Literal
+from uuid import UUID, uuid4
 
 import pydantic
 import pytest
 from pydantic import AliasChoices, AliasPath
 from typing_extensions import TypeAliasType
 
-from claim_check import FileFormat
+from claim_check import FileFormat, InvalidPayload, InvalidSetting
 from claim_check.testing import run
 from tests.support.rows import error_of, read, read_with_rejects
 
@@ -221,3 +223,74 @@ def test_an_earlier_path_wins_over_a_name():
     assert [row.cents for row in read(lines, model)] == [2, 1, 2]
     assert [row.cents for row in read("price,cents\n1.5,2\n", model)] == [2]
     assert [row.cents for row in read("Price (EUR),cents\n1.5,2\n", model)] == [2]
+
+
+# --- Models that would skip validation --------------------------------------------------------------------------------
+
+
+class Payment(pydantic.BaseModel):
+    amount: pydantic.PositiveInt
+
+
+class PaymentRow(Payment):
+    """Has the setting and the ``__init__`` of a SQLModel class with ``table=True``."""
+
+    model_config = pydantic.ConfigDict(table=True)
+
+    def __init__(self, **values):
+        vars(self).update(values)
+
+
+def typed(model):
+    def handle(_payload: model): ...
+
+    return handle
+
+
+READERS = {
+    "typed handler": typed,
+    "parse": lambda model: lambda message: message.parse(model),
+    "rows": lambda model: lambda message: message.rows(model),
+}
+
+
+def refusal_of(reader, model, payload):
+    try:
+        return run(READERS[reader](model), payload, max_attempts=1).error
+    except InvalidSetting as error:  # a typed handler is refused when it loads
+        return error
+
+
+@pytest.mark.parametrize("reader", READERS)
+@pytest.mark.parametrize(
+    "model, advised, payload, words",
+    [
+        (PaymentRow, Payment, {"amount": -4}, "PaymentRow is a SQLModel class"),
+        (model_with(list[PaymentRow]), model_with(list[Payment]), {"value": [{"amount": -4}]}, "base class"),
+        (model_with(Iterable[Payment]), model_with(list[Payment]), {"value": [{"amount": -4}]}, "`value` has an Iter"),
+    ],
+)
+def test_every_reader_refuses_a_model_that_would_not_be_validated(reader, model, advised, payload, words):
+    error = refusal_of(reader, model, payload)
+    assert (type(error), words in str(error)) == (InvalidSetting, True)
+    assert isinstance(refusal_of(reader, advised, payload), InvalidPayload)
+
+
+@pytest.mark.parametrize("decorate", [lambda kind: kind, pydantic.dataclasses.dataclass], ids=["plain", "pydantic"])
+@pytest.mark.parametrize("methods", [{}, {"__post_init__": lambda _: None}], ids=["alone", "with __post_init__"])
+def test_a_column_is_not_replaced_by_a_generated_value(decorate, methods):
+    def row(**options):
+        fields = [("cents", int), ("row_id", UUID, field(default_factory=uuid4, **options))]
+        return decorate(make_dataclass("Row", fields, namespace=methods))
+
+    content = f"Cents,Row ID\n4,{UUID(int=7)}\n"
+    with pytest.raises(InvalidSetting, match=r"Row\.row_id.* Fix: replace init=False with kw_only=True"):
+        read(content, row(init=False))
+    assert read(content, row(kw_only=True))[0].row_id == UUID(int=7)
+    assert read("Cents,Note\n4,a\n", row(init=False))[0].cents == 4
+
+
+def test_a_column_that_post_init_derives_is_ignored():
+    fields = [("cents", int), ("euros", Decimal, field(init=False, default_factory=lambda: Decimal(0)))]
+    row = make_dataclass("Row", fields, namespace={"__post_init__": lambda row: setattr(row, "euros", row.cents / 100)})
+    assert read("cents,euros\n400,9\n", row)[0].euros == 4

@@ -1,0 +1,32 @@
+"""Refuses a model that pydantic accepts, but wouldn't validate. Every reader that takes a pydantic model calls this."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from claim_check.errors import InvalidSetting
+from claim_check.payloads.nested import Schema, fields_in, schemas_in
+
+_TABLE: Final = (
+    "{model} is a SQLModel class with table=True, which skips validation. Fix: declare its fields in a base class "
+    "without table=True, read the payload as that class, and convert each value with {model}.model_validate(value)"
+)
+_LAZY: Final = (
+    "{place} has an Iterable or a Generator, which pydantic validates only as it's read, and which is empty the second "
+    "time. Fix: use list instead"
+)
+
+
+def require_validation(schema: Schema) -> None:
+    """Raise `InvalidSetting` if parsing would leave a value unchecked, at any depth."""
+    parts = [part for part, _ in schemas_in(schema)]
+    for part in parts:
+        if part.get("custom_init") and part["cls"].model_config.get("table") is True:
+            raise InvalidSetting(_TABLE.format(model=part["cls"].__name__))
+    if _is_lazy(schema):
+        names = [name for part in parts for name, field in fields_in(part).items() if _is_lazy(field)]
+        raise InvalidSetting(_LAZY.format(place=f"the model's field `{names[-1]}`" if names else "the payload's type"))
+
+
+def _is_lazy(schema: Schema) -> bool:
+    return any(part["type"] == "generator" for part, _ in schemas_in(schema))
