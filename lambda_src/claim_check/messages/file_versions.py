@@ -39,7 +39,7 @@ class _Mark(NamedTuple):
 class _SharedFile:
     newest: _Mark | None = None
     had_writer: bool = False
-    """Whether an event saw the file before it was flushed. Equal marks then don't imply equal contents."""
+    """Whether an event saw the file before it was flushed."""
 
 
 _SHARED_FILES: Final[WeakValueDictionary[Hashable, _SharedFile]] = WeakValueDictionary()
@@ -67,7 +67,8 @@ class SeenFile:
     def was_reused(self) -> bool:
         """Return whether the file now has content that isn't this event's."""
         newest = self._shared.newest
-        if newest != self._mark or (self._shared.had_writer and newest is not self._mark):
+        may_be_unflushed = self._is_yielded or self._shared.had_writer  # then equal marks don't imply equal contents
+        if newest != self._mark or (may_be_unflushed and newest is not self._mark):
             return self.has_changed()
         return self._is_yielded and self.has_changed() and not self._has_grown()
 

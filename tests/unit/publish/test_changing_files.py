@@ -342,6 +342,13 @@ def test_stage_many_rejects_a_file_that_was_overwritten_for_a_tenant_without_an_
         outbox.stage_many(events(), tx)
 
 
+def test_stage_many_rejects_events_that_reuse_a_file_which_is_flushed_after_each_yield(path):
+    outbox = InMemoryOutbox()
+    with pytest.raises(InvalidEvent, match="overwritten for another event"), outbox.transaction() as tx:
+        outbox.stage_many(unclosed([path, path]), tx)
+    assert outbox.staged == []
+
+
 def test_a_small_file_that_was_rewritten_with_the_same_bytes_still_belongs_to_each_event(producer, path):
     events = []
     for seconds in (1, 2):
