@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Final
 
 from rich.filesize import decimal
@@ -261,8 +262,8 @@ class DrillRun:
         """Count the events that have a document row."""
         dynamodb, table = self.deployment.aws.dynamodb, self.deployment.table
         found = 0
-        for start in range(0, len(ids), 100):
-            keys = [{"pk": {"S": document_key(TENANT, identity)}} for identity in ids[start : start + 100]]
+        for batch in batched(ids, 100):
+            keys = [{"pk": {"S": document_key(TENANT, identity)}} for identity in batch]
             answer = dynamodb.batch_get_item(RequestItems={table: {"Keys": keys, "ConsistentRead": True}})
             found += len(answer["Responses"].get(table, []))
         return found

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from itertools import batched
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -114,8 +115,7 @@ def _in_tens(
     left = list(items)
     for _ in range(2):
         refused = []
-        for start in range(0, len(left), SQS_MAX_BATCH_ENTRIES):
-            ten = left[start : start + SQS_MAX_BATCH_ENTRIES]
+        for ten in batched(left, SQS_MAX_BATCH_ENTRIES):
             try:
                 answer = call([{"Id": str(index), **entry_of(item)} for index, item in enumerate(ten)])
             except (ClientError, BotoCoreError):

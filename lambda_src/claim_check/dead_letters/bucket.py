@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from itertools import islice
+from itertools import batched, islice
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -79,7 +79,7 @@ class S3DeadLetterArchive:
 
     def _read_all(self, listed: Iterator[Sequence[str]]) -> Iterator[ArchivedMessage]:
         with ParallelCalls(PARALLEL_READS) as pool:
-            while batch := list(islice(listed, PARALLEL_READS)):
+            for batch in batched(listed, PARALLEL_READS):
                 messages = pool.start(self._read, [keys[0] for keys in batch])()
                 for message, keys in zip(messages, batch, strict=True):
                     if message is not None:
@@ -93,10 +93,9 @@ class S3DeadLetterArchive:
 
     def remove(self, messages: Sequence[ArchivedMessage]) -> list[ArchivedMessage]:
         by_key = {key: message for message in messages for key in message.keys or [archive_key(message.delivery)]}
-        keys = list(by_key)
         refused: dict[str, ArchivedMessage] = {}
-        for start in range(0, len(keys), DELETE_KEYS):
-            for key in self._objects.remove(self._bucket, dict.fromkeys(keys[start : start + DELETE_KEYS])):
+        for batch in batched(by_key, DELETE_KEYS):
+            for key in self._objects.remove(self._bucket, dict.fromkeys(batch)):
                 refused[by_key[key].id] = by_key[key]
         return list(refused.values())
 

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from decimal import Context, Decimal
 from functools import partial
+from itertools import batched
 from typing import TYPE_CHECKING, Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
@@ -182,8 +183,8 @@ def get_items(
     client: DynamoDBClient, table: str, keys: Sequence[Mapping[str, Any]], *, sleep: Callable[[float], object]
 ) -> Iterator[dict[str, Any]]:
     """Yield the items with the given distinct keys, in any order, using consistent reads of 100 keys at a time."""
-    for start in range(0, len(keys), BATCH_KEYS):
-        left: Any = [to_dynamodb(key) for key in keys[start : start + BATCH_KEYS]]
+    for batch in batched(keys, BATCH_KEYS):
+        left: Any = [to_dynamodb(key) for key in batch]
         rounds = 0
         while left:
             if rounds == _MAX_ROUNDS:

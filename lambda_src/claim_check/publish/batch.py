@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, TypeAlias, TypeVar
+from itertools import batched
+from typing import Final, TypeAlias
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, PublishError
 from claim_check.messages.event import Event, keep_id
@@ -35,9 +36,6 @@ _KEPT_BODY_LENGTH: Final = KIB
 
 OnBatchProgress: TypeAlias = Callable[[int, Step, int, int], object]
 """A `claim_check.payloads.source.OnProgress` callback with the event's index as an extra first argument."""
-
-
-_Item = TypeVar("_Item")
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +122,7 @@ class Batch:
                 self._fail(draft, _overtaken(draft))
             else:
                 free.append(draft)
-        waves = list(_slices(free, WAVE))
+        waves = list(batched(free, WAVE))
         sending: deque[_Wave] = deque()
         for number, wave in enumerate(waves, 1):
             sending.append(self._send_wave(wave, last=number == len(waves)))
@@ -169,7 +167,7 @@ class Batch:
     def _calls(self, prepared: Sequence[Prepared]) -> list[list[Prepared]]:
         """Pack messages into requests. If ten don't fit in one request, move the largest payloads to S3 first."""
         fitting: list[Prepared] = []
-        for ten in _slices(prepared, self._limits.entries):
+        for ten in batched(prepared, self._limits.entries):
             sizes = [self._preparation.size(message) for message in ten]
             chosen = []
             if sum(sizes) > self._limits.size:
@@ -208,8 +206,3 @@ def _overtaken(draft: Draft) -> Overtaken:
         f"not sent: an earlier event of group {draft.event.group_id} in this batch was not published. "
         "Fix: publish both again, in order"
     )
-
-
-def _slices(items: Sequence[_Item], length: int) -> Iterator[Sequence[_Item]]:
-    for start in range(0, len(items), length):
-        yield items[start : start + length]

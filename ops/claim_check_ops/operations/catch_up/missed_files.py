@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from itertools import compress
+from itertools import batched, compress
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from claim_check.aws.s3 import is_listed_as_archived, may_be_archived, stored_version
@@ -291,8 +291,7 @@ class CatchUp:
             )
             for file in files
         ]
-        for start in range(0, len(messages), SQS_MAX_BATCH_ENTRIES):
-            batch = messages[start : start + SQS_MAX_BATCH_ENTRIES]
+        for batch in batched(messages, SQS_MAX_BATCH_ENTRIES):
             for result in send_all(self.queue, self.settings.queue_url, batch, retry=Retry(), runtime=self.runtime):
                 if result.sqs_message_id is None:
                     raise Unavailable(f"the queue rejected a file's event: {result.error_code}")

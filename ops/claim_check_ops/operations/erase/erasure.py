@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import chain, islice, product
+from itertools import batched, chain, islice, product
 from typing import Any, Final, Literal, TypeAlias, TypeVar, get_args
 from urllib.parse import urlsplit
 
@@ -390,9 +390,8 @@ class Erasure:
 
     def _each(self, items: Iterable[_Item], delete: Callable[[_Item], object]) -> Iterator[int]:
         """Delete items concurrently, and yield the size of each batch. A dry run only counts them."""
-        left = iter(items)
         with ParallelCalls(8) as pool:
-            while batch := list(islice(left, _BATCH)):
+            for batch in batched(items, _BATCH):
                 if not self._report.dry_run:
                     pool.start(delete, batch, wait=True)()
                 yield len(batch)

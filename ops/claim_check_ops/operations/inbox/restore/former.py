@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
-from itertools import islice
+from itertools import batched
 from typing import Final, Protocol, TypeVar
 
 from claim_check.errors import InvalidSetting, ReadRefused
@@ -168,8 +168,7 @@ class InboxComparison:
         return (row for row in rows if row.consumer == self._settings.consumer)
 
     def _pairs(self, former: InboxStore, live: InboxReader) -> Iterator[tuple[InboxRow, InboxRow | None]]:
-        rows = self._event_rows(former)
-        while batch := list(islice(rows, _ROWS_AT_ONCE)):
+        for batch in batched(self._event_rows(former), _ROWS_AT_ONCE):
             present = live.rows([row.key for row in batch])
             yield from ((row, present.get(row.key)) for row in batch)
 
