@@ -190,16 +190,6 @@ def test_staging_waits_at_most_a_second_or_part_of_the_idle_timeout(
     assert waits == [expected]
 
 
-def test_staging_works_if_no_thread_can_be_started(urls, outbox_at, monkeypatch):
-    """That's the case in an ``atexit`` function on Python 3.12."""
-
-    def refuse(_):
-        raise RuntimeError("can't create new thread at interpreter shutdown")
-
-    monkeypatch.setattr("threading.Thread.start", refuse)
-    with_psycopg(outbox_at(urls["europe"]), urls["america"])
-
-
 def test_staging_works_if_the_driver_cannot_report_its_port(urls, outbox_at, monkeypatch):
     """Psycopg 3.2.3 can't for a URL that lists several hosts without ports."""
 

@@ -4,10 +4,10 @@ To limit the call's time, start the child's function with ``signal.alarm(seconds
 doesn't stop the child. If the call outlasts the grace period, the worker releases its message on time, but waits for
 the child before it exits. With ``--processes``, it gives up after 30 seconds and exits with code 1.
 
-Use ``forkserver`` rather than ``fork``, which is the default on Linux before Python 3.14. A forked child inherits the
-worker's SIGTERM handler, so ``terminate()`` doesn't end it. ``claim-check worker`` corrects this for
-``multiprocessing.Pool``, which kills a process that survives SIGTERM for 0.1 seconds. That doesn't cover
-``ProcessPoolExecutor``, other children, or a worker that you start from your own program.
+Use ``forkserver`` rather than ``fork``. A forked child inherits the worker's SIGTERM handler, so ``terminate()``
+doesn't end it. ``claim-check worker`` corrects this for ``multiprocessing.Pool``, which kills a process that survives
+SIGTERM for 0.1 seconds. That doesn't cover ``ProcessPoolExecutor``, other children, or a worker that you start from
+your own program.
 
 Under systemd, set ``KillMode=mixed``, so that only the worker gets SIGTERM and its children can finish during the grace
 period. A terminal sends Ctrl-C to the children too, so give any pool the ``initializer`` below, which ignores SIGINT.

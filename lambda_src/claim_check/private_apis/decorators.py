@@ -3,8 +3,7 @@
 - Powertools records an idempotent function as done before the transaction commits, and skips it on a retry.
 - A retry decorator calls its function again without undoing the earlier try's writes.
 
-Only the writing thread's stack is searched, so a thread that such a function starts goes unnoticed. Reading another
-thread's stack for each write could deadlock Python 3.11: https://github.com/python/cpython/issues/106883
+Only the writing thread's stack is searched, so a thread that such a function starts goes unnoticed.
 """
 
 from __future__ import annotations

@@ -107,7 +107,7 @@ class _Loop(_PlatformLoop):
         is_own = owner is not None and owner.observer.is_starting_own(coro)  # before an eager task begins to run
         if asyncio.Task is _NativeTask or self.get_task_factory():
             task = super().create_task(coro, **options)
-        else:  # since Python 3.14, `asyncio.current_task` doesn't find nest_asyncio's tasks
+        else:  # `asyncio.current_task` doesn't find nest_asyncio's tasks
             task = _NativeTask(coro, loop=self, **options)
         if owner is not None:
             owner.observer.note_start(task, coro, is_own=is_own)
@@ -260,9 +260,6 @@ class Borrower:
         try:
             state.borrower = self
             step.run()
-        except RuntimeError:  # before Python 3.14, a task objects if it's no longer the current one
-            if self._lost_at is None:
-                raise
         finally:
             with self._lock:
                 self._interrupted_task = None

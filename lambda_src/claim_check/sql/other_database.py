@@ -83,10 +83,7 @@ def _identity_to_compare(database: OwnDatabase, address: Address, timeouts: Rows
             answers.append(_Identity(*database.ask_without_pool(IDENTITY.encode())[0]))
 
     thread = threading.Thread(target=ask, name="outbox database", daemon=True)  # fetching a secret can take minutes
-    try:
-        thread.start()
-    except RuntimeError:  # Python 3.12 starts no threads while the process exits
-        return None
+    thread.start()
     thread.join(min([_WAIT_SECONDS, *(_WAIT_AS_SHARE_OF_TIMEOUT * seconds for (seconds,) in timeouts if seconds)]))
     return answers[0] if answers and not _is_for_tests(address.name, of=answers[0].name) else None
 

@@ -152,7 +152,7 @@ def test_an_error_whose_attributes_raise_is_still_described():
 
 def urllib_error(status):
     error = HTTPError("https://example.com/secret", status, "secret", {}, io.BytesIO())
-    error.close()  # Python 3.14 warns about a response that was left open
+    error.close()  # Python warns about a response that was left open
     return error
 
 

@@ -1,9 +1,7 @@
 """A handler that returns with work unfinished, or reports a failure, doesn't commit."""
 
 import asyncio
-import gc
 import math
-import sys
 from contextlib import suppress
 from contextvars import Context
 from types import SimpleNamespace
@@ -65,16 +63,7 @@ def traced_task(loop, coroutine, **options):  # as Sentry's task factory does
 """)
 
 
-FACTORIES = {"plain": None, "traced": LIBRARY.traced_task}
-if sys.version_info >= (3, 12):
-    FACTORIES["eager"] = asyncio.eager_task_factory
-
-
-@pytest.fixture(scope="module", autouse=True)
-def collect_failed_tasks():
-    """They log their tracebacks when they're collected, which breaks any `ast.parse` that Python 3.11 is running."""
-    yield
-    gc.collect()
+FACTORIES = {"plain": None, "traced": LIBRARY.traced_task, "eager": asyncio.eager_task_factory}
 
 
 @pytest.fixture(params=FACTORIES.values(), ids=FACTORIES)

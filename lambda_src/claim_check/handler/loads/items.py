@@ -190,7 +190,7 @@ class ItemSource:
                 "items: a data frame yields its column names. Fix: pass frame.to_dict('records'). If its index holds "
                 "data, use frame.reset_index().to_dict('records')"
             )
-        # On Python 3.11, `isinstance` would accept a wrapper that forwards attributes, and bypass its `__iter__`.
+        # `isinstance` would accept a proxy that forwards `__class__`, and bypass its `__iter__`.
         rows = cast("RowSource", items) if issubclass(type(items), RowSource) else None
         self.format = "" if rows is None else rows.__claim_check_format__()
         self._rows = rows

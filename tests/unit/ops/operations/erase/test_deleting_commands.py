@@ -74,7 +74,7 @@ class Account(SharedPipelines):
             archive.writestr("never_invoked.py", "")
         self.aws.lambda_.create_function(
             FunctionName=name,
-            Runtime="python3.13",
+            Runtime="python3.15",
             Role="arn:aws:iam::000000000000:role/unused",
             Handler="never_invoked.handler",
             Code={"ZipFile": code.getvalue()},
