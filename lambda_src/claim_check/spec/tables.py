@@ -9,7 +9,7 @@ from dataclasses import MISSING, fields
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, get_args
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, get_args, get_type_hints
 
 from claim_check.errors import UnsupportedVersion
 from claim_check.spec.object_keys import ID_HASH_LENGTH, id_hash
@@ -109,9 +109,9 @@ def plain(value: Any) -> Any:
 
 @cache
 def _kinds(row: type[DataclassInstance]) -> dict[str, type]:
-    kinds = {"float": float, "int": int, "str": str}
-    annotations = {field.name: str(field.type).removesuffix(" | None") for field in fields(row)}
-    return {name: kinds[annotation] for name, annotation in annotations.items() if annotation in kinds}
+    """Return the type of each field that holds a number or a string, whether or not it can be None."""
+    types = get_type_hints(row)
+    return {name: kind for name in types for kind in (float, int, str) if types[name] in (kind, kind | None)}
 
 
 def is_database_url(table: str) -> bool:
