@@ -108,6 +108,9 @@ class Rejects:
             if self._characters_left < 0:
                 raise _SeenEnough
 
+    def are_too_many(self) -> bool:
+        return self._excess is not None
+
     def in_order(self) -> list[Reject]:
         return sorted(self._rejects)
 

@@ -96,11 +96,14 @@ class _CsvLines:
         for record in table.footer():
             cells = record[1]
             is_note = not any(map(is_value, cells)) and (has_begun or table.is_note(record))
-            is_as_wide = table.fits(cells)
-            if is_note or (is_as_wide and is_total_in_footer(record, table.records(), follows_total=has_begun)):
+            if is_note or (table.fits(cells) and self._is_total(record, follows_total=has_begun)):
                 has_begun = True
             else:
                 self._require_no_row("footer", record)
+
+    def _is_total(self, record: Record, *, follows_total: bool) -> bool:
+        table = self._table
+        return is_total_in_footer(record, table.records(), follows_total=follows_total) or table.is_exact_sum(record)
 
     def _is_set_apart(self, title: list[Record]) -> bool:
         """Return whether an empty row ends the title. If a row of data follows, that's only a gap in the table."""

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import pytest
 
-from claim_check import FileFormat
+from claim_check import FileFormat, InvalidPayload
 from tests.support.replacements import ROWS, Negative, ReplacementWorld
 from tests.support.rows import error_of, opened, read, read_with_rejects
 from tests.unit.rows.test_guesses import formats_in
@@ -105,6 +105,65 @@ def test_the_header_of_an_empty_report_is_not_taken_for_a_row(title, header):
     content = f"{title}\n{header}\n"
     _, as_title = formats_in(error_of(content))
     assert read(content, format=as_title) == []
+
+
+@pytest.mark.parametrize("separator", ",;\t|")
+@pytest.mark.parametrize("names", ["item,note,units", "Item,Unit price", '"item","units"', "region,2024,2025"])
+@pytest.mark.parametrize(
+    "title",
+    [
+        "North depot\nReturns in June\n\n",
+        "Orders\nJanuary\n\n",
+        "Orders\nJanuary\n",
+        "Orders\n",
+        "Orders\n\nJanuary\n",
+        "Prices in EUR, net\nShop 4, Oslo\n\n",
+        "Shop:,North\nDay:,Monday\n\n",
+        "one\ntwo\nthree\nfour\nfive\n\n",
+    ],
+)
+def test_an_empty_report_has_no_rows_whatever_its_title_says(title, names, separator):
+    content = title.replace(":,", f":{separator}") + names.replace(",", separator) + "\r\n\r\n"
+    try:
+        rows = read(content)
+    except InvalidPayload as error:
+        rows = read(content, format=formats_in(str(error))[-1])
+    assert rows == []
+
+
+@pytest.mark.parametrize("title", ["North depot\nReturns in June\n", "Shop:,North\nDay:,Monday\n"])
+@pytest.mark.parametrize("header", ["item,units", "item,note,units"])
+def test_max_rejects_does_not_turn_the_title_of_an_empty_report_into_rows(title, header, save):
+    assert "title_rows=2" in error_of(save(f"{title}{header}\n"), max_rejects=100)
+
+
+@pytest.mark.parametrize("footer_rows", [None, 1])
+def test_an_empty_report_can_say_that_it_has_no_rows(footer_rows):
+    content = "North depot\nReturns in June\n\nitem\tnote\tunits\nNo rows found\n"
+    assert "title_rows=3" in error_of(content, format=FileFormat(footer_rows=footer_rows))
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        "Name\nAnn\n\nBo\n",
+        "tags\nred\ngreen|blue\n",
+        "Tags\nred\nred|blue\n",
+        "Note\nLate\nCalled; no answer\n",
+        "Email\nann@example.com\nbo@example.com;cy@example.com\n",
+        "Codes\nA-1\nA-2;A-3\n",
+        "Sizes\nS\n38;40\n",
+        'Name\nAnn\n"Lee;Bo"\n',
+        "Name, Tags\nAnn, green\nBo, red|blue\n",
+    ],
+)
+def test_a_separator_in_the_last_value_does_not_make_a_short_list_an_empty_report(content):
+    assert len(read(content)) == 2
+
+
+@pytest.mark.parametrize("stated", [FileFormat(title_rows=0), FileFormat(separator=",")])
+def test_a_format_says_that_what_looks_like_an_empty_report_is_a_list(stated):
+    assert read("Tags\nred\n\ngreen|blue\n", format=stated) == [{"tags": "red"}, {"tags": "green|blue"}]
 
 
 @pytest.mark.parametrize(
