@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, Literal, Protocol, TypeAlias
 
-Algorithm: TypeAlias = Literal["SHA256", "CRC64NVME", "CRC32C", "CRC32", "SHA1"]
+Algorithm: TypeAlias = Literal["SHA256", "CRC64NVME", "CRC32C", "CRC32", "SHA512", "SHA1", "MD5"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,9 @@ _MAKERS: Final[dict[Algorithm, Callable[[], Running]]] = {
     "CRC64NVME": lambda: _Crc("CRC64-NVME", 8),
     "CRC32C": lambda: _Crc("CRC32C", 4),
     "CRC32": lambda: _Crc("CRC32", 4),
+    "SHA512": hashlib.sha512,
     "SHA1": lambda: hashlib.sha1(usedforsecurity=False),
+    "MD5": lambda: hashlib.md5(usedforsecurity=False),
 }
 
 ALGORITHMS: Final = tuple(_MAKERS)

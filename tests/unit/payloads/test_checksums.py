@@ -13,12 +13,15 @@ CHECK_VALUES: dict[Algorithm, str] = {  # of "123456789", as the catalogue of CR
     "CRC32": "cbf43926",
     "CRC32C": "e3069283",
     "CRC64NVME": "ae8b14860a799888",
+    "MD5": "25f9e794323b453885f5181f1b624d0b",
     "SHA1": "f7c3bc1d808e04732adf679965ccc34ca7ae3441",
     "SHA256": "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225",
+    "SHA512": "d9e6762dd1c8eaf6d61b3c6192fc408d4d6d5f1176d0c29169bc24e71c3f274a"
+    "d27fcd5811b313d681f7e55ec02d73d499c95455b6b5bb503acf574fba8ffe85",
 }
 
 
-@pytest.mark.parametrize("algorithm", ALGORITHMS)
+@pytest.mark.parametrize("algorithm", sorted({*ALGORITHMS, *CHECK_VALUES}))
 def test_each_algorithm_matches_its_published_check_value(algorithm: Algorithm) -> None:
     for cut in range(10):
         value = running(algorithm)
