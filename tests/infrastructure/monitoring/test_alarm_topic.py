@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from aws_cdk import App, Environment, NestedStack
+from aws_cdk import App, Aws, Environment, NestedStack
 from aws_cdk import aws_cloudwatch as cloudwatch
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
@@ -84,6 +84,35 @@ def test_the_apps_own_topic_policy_must_admit_every_account_with_alarms(allowed,
     for stack in stacks:
         ClaimCheckPipeline(stack, "Pipeline", alarm_topic=topic)
     assert len(errors_of(stacks[0], "permissions")) == error_count
+
+
+@pytest.mark.parametrize(
+    "arn, allowed, says",
+    [
+        (f"arn:aws:sns:eu-west-1:{HOME}:alarms", [HOME, OTHER], None),
+        (f"arn:{Aws.PARTITION}:sns:{Aws.REGION}:{Aws.ACCOUNT_ID}:alarms", [HOME, OTHER], None),
+        (f"arn:aws:sns:eu-west-1:{HOME}:alarms", [HOME], "no statement"),
+        (f"arn:aws:sns:eu-west-1:{HOME}:orders", [HOME, OTHER], "default policy"),
+    ],
+    ids=["literal", "pseudo parameters", "one account", "another topic"],
+)
+def test_a_topic_policy_may_spell_out_its_topics_arn(arn, allowed, says) -> None:
+    stacks = in_accounts()
+    topic = sns.Topic(stacks[0], "Alarms", topic_name="alarms")
+    document = iam.PolicyDocument(statements=[allow_alarms_of(allowed)])
+    sns.CfnTopicPolicy(stacks[0], "Policy", topics=[arn], policy_document=document)
+    ClaimCheckPipeline(stacks[1], "Pipeline", alarm_topic=topic)
+    assert [says in error for error in errors_of(stacks[0], "permissions")] == ([True] if says else [])
+
+
+def test_a_topic_policy_in_another_account_is_for_that_accounts_topic() -> None:
+    stacks = in_accounts()
+    topic = sns.Topic(stacks[0], "Alarms", topic_name="alarms")
+    arn = f"arn:aws:sns:eu-west-1:{Aws.ACCOUNT_ID}:alarms"
+    document = iam.PolicyDocument(statements=[allow_alarms_of([HOME, OTHER])])
+    sns.CfnTopicPolicy(stacks[1], "Policy", topics=[arn], policy_document=document)
+    ClaimCheckPipeline(stacks[1], "Pipeline", alarm_topic=topic)
+    assert ["default policy" in error for error in errors_of(stacks[0], "permissions")] == [True]
 
 
 @pytest.mark.parametrize("owner, warning_count", [(HOME, 0), (OTHER, 1)])

@@ -57,6 +57,16 @@ def inline_policy(stack, resource):
         sns.CfnTopicInlinePolicy(stack, "Inline", topic_arn=resource.topic_arn, policy_document=document)
 
 
+def policy_by_name(stack, resource):
+    document = iam.PolicyDocument(statements=[for_partner(resource)])
+    if isinstance(resource, sqs.Queue):
+        url = f"https://sqs.{stack.region}.amazonaws.com/{stack.account}/{resource.node.default_child.queue_name}"
+        sqs.CfnQueuePolicy(stack, "Cfn", queues=[url], policy_document=document)
+    else:
+        arn = stack.format_arn(service="sns", resource=resource.topic_name)
+        sns.CfnTopicPolicy(stack, "Cfn", topics=[arn], policy_document=document)
+
+
 def own_queue(stack):
     redrive = sqs.DeadLetterQueue(queue=sqs.Queue(stack, "Dead"), max_receive_count=100)
     return sqs.Queue(stack, "Own", visibility_timeout=Duration.minutes(30), dead_letter_queue=redrive)
@@ -133,6 +143,8 @@ def created_queue(stack):
         (created_topic, separate_policy),
         (created_topic, cfn_policy),
         (created_topic, inline_policy),
+        (created_topic, policy_by_name),
+        (created_queue, policy_by_name),
     ],
 )
 def test_a_second_policy_is_one_error(build, attach):
