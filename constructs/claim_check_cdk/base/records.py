@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from aws_cdk import Stack
-from constructs import IConstruct
+from constructs import Construct, IConstruct
 
-from claim_check_cdk.base.shared import shared_list, stage_of
+from claim_check_cdk.base.shared import cached, shared_list, stage_of
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.validation import refuse_at_synth
 
@@ -23,7 +23,8 @@ Pack = Callable[[Templates, Sequence["Record"]], Iterable[str]]
 packs: Final[list[Pack]] = []
 """The hook through which importing the package turns its rules on."""
 
-_records: Final[dict[IConstruct, list[Record]]] = {}
+_records: Final[dict[IConstruct, list[tuple[IConstruct, Record]]]] = {}
+"""Each stage's records, with the construct that each was written for."""
 
 
 class Record:
@@ -58,7 +59,10 @@ class RunsLibrary(Record):
 
 
 def record(scope: IConstruct, fact: Record) -> None:
-    """Have the rules check a record with the templates of the stage of ``scope``. An equal record counts once."""
+    """Have the rules check a record with the templates of the stage of ``scope``. An equal record counts once.
+
+    The record is dropped if the app removes ``scope``, or the record itself if it's a construct.
+    """
     _add(scope, UsedStack(Stack.of(scope), scope))
     _add(scope, fact)
 
@@ -85,8 +89,33 @@ def _add(scope: IConstruct, fact: Record) -> None:
         if not checks:
             refuse_at_synth(stage, lambda: [error for check in checks for error in check()])
         checks.append(lambda: _finish(stage))
-    if fact not in _records[stage]:
-        _records[stage].append(fact)
+    _records[stage].append((scope, fact))
+
+
+def _current_records(stage: IConstruct) -> list[Record]:
+    is_in_app = presence_test()
+    current: list[Record] = []
+    for scope, fact in _records[stage]:
+        if fact not in current and is_in_app(scope) and (not isinstance(fact, Construct) or is_in_app(fact)):
+            current.append(fact)
+    return current
+
+
+def presence_test() -> Callable[[IConstruct], bool]:
+    """Return a test of whether a construct is still in its app. It remembers its answers, so use it only once."""
+
+    @cached
+    def is_in_app(construct: IConstruct) -> bool:
+        node = construct.node
+        parent = node.scope
+        if parent is None:
+            return True
+        found = parent.node.try_find_child(node.id)
+        # Another construct may have taken its ID. One that Node.js created is a new object each time, so can't tell.
+        is_replaced = found is not construct and node.scopes[-1] is construct
+        return found is not None and not is_replaced and is_in_app(parent)
+
+    return is_in_app
 
 
 def _finish(stage: IConstruct) -> list[str]:
@@ -94,7 +123,7 @@ def _finish(stage: IConstruct) -> list[str]:
         templates = Templates(stage)
     except RuntimeError as error:  # Return it, because raising would hide other validation errors.
         return [str(error)]
-    for step in _records[stage]:
+    for step in _current_records(stage):
         if isinstance(step, FinalStep):
             step.run(templates)
-    return [error for pack in packs for error in pack(templates, _records[stage])]
+    return [error for pack in packs for error in pack(templates, _current_records(stage))]

@@ -36,7 +36,8 @@ def turn_on_event_bridge(bucket: s3.IBucket) -> None:
     cfn = bucket.node.default_child
     if not isinstance(cfn, s3.CfnBucket):
         _enable(bucket)
-        record(bucket, FinalStep(lambda templates: _finish_import(templates, bucket)))
+        custom = _custom_resource(bucket)
+        record(custom, FinalStep(lambda templates: _finish_import(templates, custom)))
     elif has_cdk_notifications(bucket):
         _enable(bucket)
     elif setting_of(cfn) is None:
@@ -123,8 +124,8 @@ def setting_of(bucket: s3.CfnBucket) -> object | None:
     return bucket.stack.node.try_find_child(_id_of_setting(bucket))
 
 
-def _finish_import(templates: Templates, imported: s3.IBucket) -> None:
-    if custom := templates.resource_of(_custom_resource(imported)):
+def _finish_import(templates: Templates, construct: CfnResource) -> None:
+    if custom := templates.resource_of(construct):
         name = custom.raw("BucketName")
         of_bucket = [one for one in templates.of_type(CUSTOM_RESOURCE) if one.raw("BucketName") == name]
         _protect_other_imports(custom, of_bucket)

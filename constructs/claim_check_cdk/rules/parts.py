@@ -15,7 +15,7 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from constructs import IConstruct
 
-from claim_check_cdk.base.records import Record
+from claim_check_cdk.base.records import Record, presence_test
 from claim_check_cdk.base.shared import shared_list
 from claim_check_cdk.queues.queue_arguments import QueueArguments
 
@@ -99,5 +99,6 @@ _KINDS: Final[Mapping[str, Callable[..., Record]]] = {
 
 def parts_of(stage: IConstruct) -> list[Record]:
     """Return the records of a stage's parts, whether they come from this package or from another copy of it."""
-    entries = shared_list(stage, "parts")
-    return [_KINDS[kind](part, **facts) for its_stage, kind, part, facts in entries if its_stage is stage]
+    entries = [entry for its_stage, *entry in shared_list(stage, "parts") if its_stage is stage]
+    is_in_app = presence_test()
+    return [_KINDS[kind](part, **facts) for kind, part, facts in entries if is_in_app(part)]

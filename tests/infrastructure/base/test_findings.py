@@ -37,6 +37,16 @@ REPORTERS = {
 }
 
 
+@pytest.mark.parametrize("removed, is_checked", [("Part", False), ("Group", False), ("Other", True)])
+def test_a_record_is_checked_only_while_its_construct_is_in_the_app(removed, is_checked):
+    stack = new_stack()
+    group = Construct(stack, "Group")
+    Construct(stack, "Other")
+    record(Construct(group, "Part"), Wrong(stack))
+    assert group.node.try_remove_child(removed) or stack.node.try_remove_child(removed)
+    assert len(all_errors_of(stack)) == is_checked
+
+
 def acknowledge(scope, finding_id="claim-check:key-filter"):
     cdk.Annotations.of(scope).acknowledge_warning(finding_id)
 
