@@ -14,6 +14,7 @@ from claim_check_cdk.base.templates import Resource, Templates
 from claim_check_cdk.base.tokens import differ
 from claim_check_cdk.routes.bucket_events import BucketEvents
 from claim_check_cdk.routes.event_bridge_setting import (
+    CUSTOM_RESOURCE,
     EVENT_BRIDGE,
     NOTIFICATIONS,
     bucket_names,
@@ -41,6 +42,7 @@ _KEEP_NOTIFICATIONS: Final = (
     f"add_property_override('{NOTIFICATIONS}.TopicConfigurations', [...]) on its CfnBucket. Overriding "
     "QueueConfigurations removes an ingest's entries"
 )
+_KEEP_CUSTOM_RESOURCE: Final = f"keep {EVENT_BRIDGE} in any override of the bucket's {CUSTOM_RESOURCE} resource"
 _STACK_PARAMETERS: Final = ("AWS::StackName", "AWS::StackId")
 """The pseudo parameters whose values differ between the stacks of one account and Region."""
 
@@ -150,8 +152,9 @@ def check_load_from(templates: Templates, route: BucketEvents) -> Iterator[Findi
     cfn = route.bucket.node.default_child
     if not isinstance(cfn, s3.CfnBucket):
         yield from _check_import(templates, route.bucket)
+        yield from _check_import_turns_it_on(templates, route.bucket)
     elif bucket := templates.resource_of(route.bucket):
-        if setting_of(cfn) is None or _sets_event_bridge_itself(route.bucket, bucket):
+        if setting_of(cfn) is None or _is_setting_final(route.bucket, bucket):
             yield from _check_notifies_event_bridge(bucket)
         name = bucket.raw("BucketName")
         if route.seen is not route.bucket and name != templates.value_of(route.bucket, route.seen.bucket_name):
@@ -159,12 +162,20 @@ def check_load_from(templates: Templates, route: BucketEvents) -> Iterator[Findi
             yield Finding("event-source", bucket, f"BucketName = {name}", limit, "pass bucket_name")
 
 
-def _sets_event_bridge_itself(construct: s3.IBucket, bucket: Resource) -> bool:
-    """Return whether a bucket's own property decides about EventBridge, so that the construct can't turn it on."""
-    configured = bucket.raw(NOTIFICATIONS)
-    if configured is None or has_cdk_notifications(construct):
+def _is_setting_final(construct: s3.IBucket, bucket: Resource) -> bool:
+    """Return False if EventBridge was added to the bucket's property after rendering, or synthesis fails anyway."""
+    if has_cdk_notifications(construct):
         return False
+    configured = bucket.raw(NOTIFICATIONS)
     return not isinstance(configured, dict) or EVENT_BRIDGE in configured
+
+
+@warns_if_unknown
+def _check_import_turns_it_on(templates: Templates, imported: s3.IBucket) -> Iterator[Finding]:
+    name = templates.value_of(imported, imported.bucket_name)
+    writers = [one for one in templates.of_type(CUSTOM_RESOURCE) if one.raw("BucketName") == name]
+    if writers and all(one.raw(f"{NOTIFICATIONS}.{EVENT_BRIDGE}") is None for one in writers):
+        yield _event_bridge_is_off(writers[0], _KEEP_CUSTOM_RESOURCE)
 
 
 @warns_if_unknown
@@ -200,8 +211,12 @@ def _check_notifies_event_bridge(bucket: Resource) -> Iterator[Finding]:
     custom = [one.raw(name) is not None for one in writers if one is not bucket]
     is_enabled = bucket.raw(name) is not None and bucket.get(f"{name}.EventBridgeEnabled", default=True)
     if not is_enabled and not any(custom):
-        limit = "must be on, or its files never reach the queue"
-        yield Finding("event-source", bucket, "EventBridge notifications = off", limit, _KEEP_NOTIFICATIONS)
+        yield _event_bridge_is_off(bucket, _KEEP_CUSTOM_RESOURCE if custom else _KEEP_NOTIFICATIONS)
+
+
+def _event_bridge_is_off(resource: Resource, fix: str) -> Finding:
+    limit = "must be on, or its files never reach the queue"
+    return Finding("event-source", resource, "EventBridge notifications = off", limit, fix)
 
 
 @warns_if_unknown

@@ -289,6 +289,33 @@ def test_the_cdks_function_stays_while_another_bucket_needs_it():
     assert only(template, CUSTOM)["ServiceToken"]["Fn::GetAtt"][0] in resources(template, "AWS::Lambda::Function")
 
 
+def custom_resource_in(stack):
+    (custom,) = (one for one in stack.node.find_all() if getattr(one, "cfn_resource_type", None) == CUSTOM)
+    return custom
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["created", "with notifications", "imported"])
+def test_an_override_that_turns_event_bridge_off_in_the_custom_resource_fails_synthesis(kind):
+    stack = new_stack()
+    bucket = imported(stack) if kind == "imported" else s3.Bucket(stack, "Drops", versioned=True)
+    if kind == "with notifications":
+        add_notification(bucket)
+    make_pipeline(stack).load_from(bucket, **ACME)
+    custom_resource_in(stack).add_property_deletion_override("NotificationConfiguration.EventBridgeConfiguration")
+    assert ["EventBridge notifications = off" in error for error in errors_of(stack, "event-source")] == [True]
+
+
+@pytest.mark.slow
+def test_an_app_may_remove_the_custom_resource_of_an_imported_bucket():
+    """The bucket's owner then turns EventBridge on."""
+    stack = new_stack()
+    bucket = imported(stack)
+    make_pipeline(stack).load_from(bucket, **ACME)
+    bucket.node.try_remove_child("Notifications")
+    assert resources(Template.from_stack(stack), CUSTOM) == {}
+
+
 IMPORTS = {
     "name": lambda stack, _: imported(stack),
     "name attribute": lambda stack, bucket: s3.Bucket.from_bucket_name(stack, "Drops", bucket.bucket_name),
