@@ -36,6 +36,7 @@ def check_function(
 ) -> None:
     """Report a function that doesn't suit the pipeline. The template rules check its memory and storage."""
     consumer.check_size(mistakes, in_lambda=True)
+    consumer.check_retention_for_own_function(mistakes)
     path = f"'{function.node.path}'"
     if function.role is None:
         fix = "import it with lambda_.Function.from_function_attributes(..., role=...)"

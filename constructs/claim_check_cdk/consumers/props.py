@@ -126,8 +126,8 @@ class ConsumerProps(HandlerProps, total=False):
     early, and synthesis warns you if so."""
 
     timeout: Duration | None
-    """The timeout of the function that runs your handler, 3 minutes by default. With a pipeline's `add_worker`, it's
-    the time limit for one message, 12 hours by default."""
+    """The timeout of the function that runs your handler, 3 minutes by default and up to 30. With a pipeline's
+    `add_worker`, it's the time limit for one message, 12 hours by default."""
     payload_access: Annotated[PayloadAccess, Default("stream")]
     """How your handler reads payloads, which determines the function's size. With ``stream``, the handler can read
     payloads in any way, but reading a large payload may block until other messages free up space. ``memory`` reserves

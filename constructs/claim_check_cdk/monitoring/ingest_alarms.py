@@ -11,7 +11,7 @@ from constructs import IConstruct
 from claim_check.metrics import Metric
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.monitoring.alarm_set import AlarmSet, Rule, job_failing, not_empty, queue_metrics, read_logs
-from claim_check_cdk.monitoring.pipeline_alarms import failures, function_errors
+from claim_check_cdk.monitoring.pipeline_alarms import failures, watch_function
 from claim_check_cdk.monitoring.queue_alarms import watch_dead_letters, watch_queue, watch_route
 from claim_check_cdk.parts import PipelineQueue
 from claim_check_cdk.routes.event_rule import ScheduledFunction
@@ -40,7 +40,7 @@ def watch_ingester(
     alarms.add(failures(plan.source, retry_seconds))
     blocks = queue.dead_letter_queue is None and queue.queue.fifo
     watch_queue(alarms, function, queue.queue, max_age, plan.source if blocks else None)
-    alarms.add(function_errors(function))
+    watch_function(alarms, function)
 
 
 def watch_jobs(alarms: AlarmSet, reconciler: ScheduledFunction | None, forwarder: ClaimCheckFunction | None) -> None:

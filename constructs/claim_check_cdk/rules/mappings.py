@@ -46,7 +46,7 @@ def check_mappings(deployment: Deployment) -> Iterator[Finding]:
         yield from _check_filter(mapping)
         yield from _check_concurrency(mapping, function)
         if queue is not None:
-            yield from _check_mapped_visibility(mapping, function, queue)
+            yield from _check_mapped_visibility(mapping, function, queue, runs_library=True)
     if mappings:
         qualified = [alias for alias in templates.of_type(ALIAS, VERSION) if _function_of(templates, alias) is function]
         yield from _check_aliases(function, qualified, mappings, is_pipeline=deployment.consumes is ConsumerSettings)
@@ -131,7 +131,7 @@ def _check_concurrency(mapping: Resource, function: Resource) -> Iterator[Findin
 def check_visibility_for_functions(templates: Templates, queue: Resource) -> Iterator[Finding]:
     for mapping in _enabled_mappings_of(templates, queue):
         if function := _function_of(templates, mapping):
-            yield from _check_mapped_visibility(mapping, function, queue)
+            yield from _check_mapped_visibility(mapping, function, queue, runs_library=False)
 
 
 def _enabled_mappings_of(templates: Templates, queue: Resource) -> Iterator[Resource]:
@@ -157,10 +157,13 @@ def _function_of(templates: Templates, mapping: Resource) -> Resource | None:
 
 
 @warns_if_unknown
-def _check_mapped_visibility(mapping: Resource, function: Resource, queue: Resource) -> Iterator[Finding]:
+def _check_mapped_visibility(
+    mapping: Resource, function: Resource, queue: Resource, *, runs_library: bool
+) -> Iterator[Finding]:
     if number_of(queue, "VisibilityTimeout") < SQS_MAX_VISIBILITY_SECONDS:  # The maximum suits any timeout.
         timeout = function.get("Timeout", LAMBDA_DEFAULT_SECONDS)
-        yield from check_visibility(queue, timeout=timeout, window=mapping.get("MaximumBatchingWindowInSeconds", 0))
+        window = mapping.get("MaximumBatchingWindowInSeconds", 0)
+        yield from check_visibility(queue, timeout=timeout, window=window, runs_library=runs_library)
 
 
 # --- Aliases and versions --------------------------------------------------------------------------------------------

@@ -11,7 +11,7 @@ from claim_check_cdk.base.shared import shared_facts, shared_list
 from claim_check_cdk.base.templates import Resource, Templates, UnknownValueError
 from claim_check_cdk.base.tokens import is_token, known
 from claim_check_cdk.base.validation import is_imported
-from claim_check_cdk.queues.queue_arguments import VISIBILITY_FACTOR, least_visibility
+from claim_check_cdk.queues.queue_arguments import VISIBILITY_FACTOR, counted_timeout, least_visibility
 from claim_check_cdk.rules.findings import Finding, warns_if_unknown
 from claim_check_cdk.rules.pack import rule
 from claim_check_cdk.rules.parts import Queue
@@ -132,17 +132,18 @@ def check_redrive_target(queue: Resource, target: str | None, receives: object =
 
 
 @warns_if_unknown
-def check_visibility(queue: Resource, *, timeout: int, window: int) -> Iterator[Finding]:
+def check_visibility(queue: Resource, *, timeout: int, window: int, runs_library: bool = False) -> Iterator[Finding]:
     visibility = number_of(queue, "VisibilityTimeout")
-    if visibility >= least_visibility(timeout, window):
+    counted = counted_timeout(timeout) if runs_library else timeout
+    if visibility >= least_visibility(counted, window):
         return
     factor = _visibility_factor_of(queue)
-    least = least_visibility(timeout, window, factor)
+    least = max(least_visibility(counted, window, factor), least_visibility(timeout, window, 1))
     if visibility < least:
-        limit = (
-            f"must be at least {factor} x function timeout + batching window = {factor} x {timeout} s + {window} s = "
-            f"{least} s, or a message reappears while it is being processed"
-        )
+        needed = f"{factor} x function timeout + batching window = {factor} x {timeout} s + {window} s = {least} s"
+        if counted < timeout:
+            needed = f"{least} s for a function timeout of {timeout} s"
+        limit = f"must be at least {needed}, or a message reappears while it is being processed"
         fix = (
             "raise visibility_timeout, or shorten the timeout. To have it computed, pass "
             f"function_timeout=Duration.seconds({timeout}) and any max_batching_window to the MessageQueue, or timeout "

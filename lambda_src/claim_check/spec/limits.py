@@ -56,6 +56,9 @@ S3_MAX_OBJECT_BYTES: Final = S3_MAX_PARTS * S3_MAX_PART_BYTES
 LAMBDA_MAX_REQUEST_BYTES: Final = 6 * MIB
 """The maximum size of the request, and of the response, in a synchronous Lambda invocation."""
 
+LAMBDA_MAX_SECONDS: Final = 30 * 60
+"""The maximum timeout of a function (since 2026-11-19), unless it runs on Managed Instances."""
+
 LAMBDA_MAX_BATCH_SIZE: Final = 10_000
 """The most messages from a standard queue in one invocation."""
 

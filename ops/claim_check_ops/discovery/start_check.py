@@ -25,6 +25,7 @@ from claim_check.aws.failures import code_of
 from claim_check.aws.session import config_for, shared
 from claim_check.messages.delivery import queue_name
 from claim_check.settings import IngestSettings
+from claim_check.spec.limits import LAMBDA_MAX_SECONDS
 from claim_check_ops.discovery.inventory import DeployedFunction, DeploymentNotFound, Inventory, current_inventory
 from claim_check_ops.shell import aws
 
@@ -34,8 +35,8 @@ PATIENCE_SECONDS: Final = 5.0
 RETRY_SECONDS: Final = 2.0
 
 _EMPTY_BATCH: Final = json.dumps({"Records": []})
-_READ_SECONDS: Final = 16 * 60
-"""The read timeout for an invocation, which is longer than Lambda's maximum of 15 minutes."""
+_READ_SECONDS: Final = LAMBDA_MAX_SECONDS + 60
+"""The read timeout for an invocation, which must outlast any function."""
 
 _TIMED_OUT: Final = "Sandbox.Timedout"
 _DENIED: Final = frozenset({"AccessDenied", "AccessDeniedException"})

@@ -31,6 +31,7 @@ from tests.support.templates import (
     errors_of,
     flags,
     imported_queue,
+    make_function,
     new_stack,
     resources,
     without_function,
@@ -166,11 +167,43 @@ def test_s3_ingest_recovers_from_an_outage_that_lasts_the_whole_retry_period(min
 
 
 @pytest.mark.parametrize("minutes", [None, 0])
-@pytest.mark.parametrize("timeout", [180, 900])
+@pytest.mark.parametrize("timeout", [180, 900, 1800])
 def test_the_default_needs_no_more_of_a_standard_queue_than_no_retry_period(minutes: int | None, timeout: int) -> None:
     made = deployed(minutes, timeout=timeout)
     assert made.settings()["retry_for_seconds"] == (900 if minutes is None else 0)
     assert (made.queue["RedrivePolicy"]["maxReceiveCount"], made.queue["MessageRetentionPeriod"]) == (57, 4 * DAY)
+
+
+@pytest.mark.parametrize("options", [{}, {"fifo": True}, {"ingest": True}], ids=["standard", "fifo", "ingest"])
+@pytest.mark.parametrize("timeout", [900, 901, 1800])
+def test_the_receives_of_a_function_with_a_long_timeout_fit_the_default_retention(options: Any, timeout: int) -> None:
+    queue = deployed(None, timeout=timeout, **options).queue
+    assert queue["VisibilityTimeout"] == 5400
+    assert queue["RedrivePolicy"]["maxReceiveCount"] * 5400 < queue["MessageRetentionPeriod"]
+
+
+@pytest.mark.parametrize("minutes, errors", [(None, 0), (90, 0), (89, 1)])
+def test_a_timeout_of_30_minutes_needs_a_visibility_timeout_of_90(minutes: int | None, errors: int) -> None:
+    stack = new_stack()
+    queue = MessageQueue(stack, "Q", visibility_timeout=minutes and Duration.minutes(minutes))
+    pipeline(stack, queue=queue, timeout=Duration.minutes(30), alarms=False)
+    assert ["at least 5400 s" in text for _, text in all_errors_of(stack)] == [True] * errors
+    assert queue.visibility_timeout.to_minutes() == (minutes or 90)
+
+
+def test_your_own_function_with_a_long_timeout_needs_a_longer_retention() -> None:
+    def build(**options: Any) -> dict[str, Any]:
+        stack = new_stack()
+        timeout = Duration.minutes(30)
+        made = without_function(stack, timeout=timeout, **options)
+        made.add_consumer(make_function(stack, timeout=timeout, memory_size=512))
+        queues = resources(Template.from_stack(stack), "AWS::SQS::Queue").values()
+        return next(queue for queue in queues if "RedrivePolicy" in queue)
+
+    with pytest.raises(InvalidSettingsError, match=r"Fix: pass retention=Duration\.seconds\(619200\)"):
+        build()
+    queue = build(retention=Duration.seconds(619_200))
+    assert queue["RedrivePolicy"]["maxReceiveCount"] * queue["VisibilityTimeout"] < queue["MessageRetentionPeriod"]
 
 
 @pytest.mark.parametrize("fifo", [None, FIFO, FifoOptions(on_poison="block")])

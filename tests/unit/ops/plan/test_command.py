@@ -222,6 +222,7 @@ def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
         ("--rate", 13_000, 14_000, "quota is 40,000"),
         ("--rate", 8, 9, "29 million"),
         ("--seconds 600 --rate", 200, 201, "a queue allows 120,000"),
+        ("--seconds 1800 --rate", 66, 67, "a queue allows 120,000"),
         ("--groups 100 --rate", 34, 35, "reaches 120,000 messages"),
         ("--batch-size 10 --groups 1000 --seconds 1 --rate", 5, 6, "Catching up takes"),
         ("--batch-size 10 --rate 12 --seconds 3 --groups", 10, 11, "Catching up takes"),
