@@ -102,7 +102,7 @@ def _current_records(stage: IConstruct) -> list[Record]:
 
 
 def presence_test() -> Callable[[IConstruct], bool]:
-    """Return a test of whether a construct is still in its app. It remembers its answers, so use it only once."""
+    """Return a test of whether a construct is still in its app. It caches, so make one for each synthesis."""
 
     @cached
     def is_in_app(construct: IConstruct) -> bool:
@@ -123,7 +123,8 @@ def _finish(stage: IConstruct) -> list[str]:
         templates = Templates(stage)
     except RuntimeError as error:  # Return it, because raising would hide other validation errors.
         return [str(error)]
-    for step in _current_records(stage):
+    records = _current_records(stage)
+    for step in records:
         if isinstance(step, FinalStep):
             step.run(templates)
-    return [error for pack in packs for error in pack(templates, _current_records(stage))]
+    return [error for pack in packs for error in pack(templates, records)]
