@@ -18,8 +18,17 @@ from packaging.utils import canonicalize_name
 LOCKS: Final = ("poetry.lock", "pdm.lock")
 """Lock files that list each ``[[package]]`` with its name and version."""
 
-_UV_VARIABLES: Final = {"index-url": "UV_DEFAULT_INDEX", "extra-index-url": "UV_INDEX", "find-links": "UV_FIND_LINKS"}
-"""The options of pip that name a source of packages, each with the variable that does the same for uv."""
+_SET_INDEX: Final = "set UV_INDEX to the same location"
+_ADD_FLAT_INDEX: Final = (
+    'add [[tool.uv.index]] to pyproject.toml, with format = "flat" and the same location as its url. In uv.toml, that '
+    "table is [[index]]. UV_FIND_LINKS isn't enough, because a newer public version would win"
+)
+_FIXES: Final = {
+    "index-url": "set UV_DEFAULT_INDEX to the same location",
+    "extra-index-url": _SET_INDEX,
+    "find-links": _ADD_FLAT_INDEX,
+}
+"""The options of pip that name a source of packages, each with the way to have uv take those packages from there."""
 
 _PYPI_HOSTS: Final = ("pypi.org", "pypi.python.org")
 _DIRECT_IN_POETRY: Final = ("directory", "file", "git", "url")
@@ -34,12 +43,12 @@ def ignored_indexes(
     ``packages`` has normalized names, or is None if they're unknown.
     """
     configured = [*_indexes_of_pip(), *_sources_of(pyproject)]
-    private = [(setting, url, variable) for setting, url, variable in configured if _may_supply(url, packages)]
+    private = [(setting, url, fix) for setting, url, fix in configured if _may_supply(url, packages)]
     known = set(map(_place, indexes_of_uv())) if private else set()
     return [
         f"{setting} names the package index {_place(url)}, but uv ignores that setting, so a public package could be "
-        f"deployed in place of your private one. Fix: set {variable} to the same location."
-        for setting, url, variable in private
+        f"deployed in place of your private one. Fix: {fix}."
+        for setting, url, fix in private
         if _place(url) not in known
     ]
 
@@ -86,11 +95,12 @@ def _sources_of(pyproject: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
     for tool in ("poetry", "pdm"):
         for source in pyproject.get("tool", {}).get(tool, {}).get("source", ()):
             if "url" in source:
-                yield f"[[tool.{tool}.source]]", source["url"], "UV_INDEX"
+                is_flat = source.get("type") == "find_links"
+                yield f"[[tool.{tool}.source]]", source["url"], _ADD_FLAT_INDEX if is_flat else _SET_INDEX
 
 
 def _indexes_of_pip() -> Iterator[tuple[str, str, str]]:
-    """Yield the setting, the URL, and uv's equivalent variable for each of pip's indexes."""
+    """Yield the setting, the URL, and the fix for each of pip's indexes."""
     settings: dict[str, tuple[str, str]] = {}  # Keyed by option. As in pip, later values win.
     for file in _pip_files():
         parser = configparser.RawConfigParser()
@@ -99,12 +109,12 @@ def _indexes_of_pip() -> Iterator[tuple[str, str, str]]:
         for section in filter(parser.has_section, ("global", "install")):
             for name, urls in parser.items(section):
                 settings[name.replace("_", "-")] = (f"{name} in {file}", urls)
-    for option, uv_variable in _UV_VARIABLES.items():
+    for option, fix in _FIXES.items():
         variable = f"PIP_{option.upper().replace('-', '_')}"
         if os.environ.get(variable):
             settings[option] = (variable, os.environ[variable])
         setting, urls = settings.get(option, ("", ""))
-        yield from ((setting, url, uv_variable) for url in urls.split())
+        yield from ((setting, url, fix) for url in urls.split())
 
 
 def _pip_files() -> list[Path]:

@@ -20,7 +20,7 @@ from urllib.request import url2pathname
 
 from packaging.utils import canonicalize_name
 
-from claim_check_cdk.packaging.requirements import Lock
+from claim_check_cdk.packaging.requirements import Lock, configured_sources
 
 _FIND_LINKS: Final = re.compile(r"(?:-f|--find-[a-z]+)[ =]*(.+)")
 _HASH: Final = re.compile(r"(?:--hash[ =]|#)(sha256|sha384|sha512)[:=](\w+)")
@@ -76,7 +76,7 @@ def rebuilt_wheels(lock: Lock) -> Iterator[RebuiltWheel]:
 
 
 def _link_folders(lines: Sequence[tuple[Path, str]], base: Path) -> list[Path]:
-    folders = [base / _path(link, base) for link in os.environ.get("UV_FIND_LINKS", "").split(",") if link]
+    folders = [base / _path(option.partition(" ")[2], base) for option in configured_sources(base)]
     for file, line in lines:
         if option := _FIND_LINKS.fullmatch(line):
             link = _path(option[1], base)

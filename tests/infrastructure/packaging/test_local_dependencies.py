@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check_cdk import ClaimCheckFunction
-from claim_check_cdk.packaging import bundling, uv
+from claim_check_cdk.packaging import uv
 from claim_check_cdk.packaging.bundling import BundlingError, bundle, has_function
 from claim_check_cdk.packaging.rebuilt_wheels import rebuilt_wheels
 from claim_check_cdk.packaging.requirements import Lock
@@ -35,7 +35,6 @@ def project(tmp_path, monkeypatch) -> Path:
     (tmp_path / "uv.toml").write_text("no-index = true\n")
     monkeypatch.setenv("UV_CONFIG_FILE", str(tmp_path / "uv.toml"))
     monkeypatch.setenv("UV_PYTHON", sys.executable)
-    monkeypatch.setattr(bundling, "_find_python", lambda _: None)
     return folder
 
 
@@ -108,6 +107,17 @@ def test_a_rebuilt_wheel_in_an_included_file_is_reported_with_its_new_hash(proje
     assert str(project / "locks" / "base.txt") in warning
     write_files(project, {"locks/base.txt": text.replace(old, re.search(r"sha256:(\w+)", warning)[1])})
     assert rates_in(bundle(requirements_lock=file)) == "VAT = 21"
+
+
+def test_a_rebuilt_wheel_in_a_flat_index_is_reported(project, monkeypatch):
+    option = build_rates(project / "vendor", "VAT = 19")
+    settings = f'[[index]]\nurl = "{(project / "vendor").as_uri()}"\nformat = "flat"\ndefault = true\n'
+    write_files(project, {"requirements.txt": f"rates==1.0 {option}", "uv.toml": settings})
+    monkeypatch.setenv("UV_CONFIG_FILE", str(project / "uv.toml"))
+    assert bundle(requirements_lock=project / "requirements.txt").warnings == ()
+    build_rates(project / "vendor", "VAT = 21")
+    (warning,) = bundle(requirements_lock=project / "requirements.txt").warnings
+    assert "has changed since it was locked" in warning
 
 
 def test_old_code_from_the_cache_of_uv_is_reported_until_the_file_is_compiled_again(project, wheelhouse):

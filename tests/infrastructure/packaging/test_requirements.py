@@ -373,7 +373,7 @@ def index_errors(file: Path) -> list[str]:
     [
         ("PIP_INDEX_URL", "UV_DEFAULT_INDEX"),
         ("PIP_EXTRA_INDEX_URL", "UV_INDEX"),
-        ("PIP_FIND_LINKS", "UV_FIND_LINKS"),
+        ("PIP_FIND_LINKS", 'format = "flat"'),
         ("pip.conf", "UV_DEFAULT_INDEX"),
         ("poetry", "UV_INDEX"),
         ("pdm", "UV_INDEX"),
@@ -462,6 +462,99 @@ def test_following_the_advice_about_an_index_deploys_the_private_package(
     lock(re.search(r"lock again with (\S+)", error)[1], "rates")
     assert index_errors(project / kind) == []
     assert (bundle(requirements_lock=project / kind).path / "rates" / "__init__.py").read_text() == "private"
+
+
+def locked_privately(tmp_path: Path) -> str:
+    """The entry of a Poetry or PDM lock file for the package in `private_index`."""
+    (wheel,) = (tmp_path / "served" / "private" / "rates").iterdir()
+    digest = hashlib.sha256(wheel.read_bytes()).hexdigest()
+    return locking(Rates="1.0") + f'files = [{{ file = "{wheel.name}", hash = "sha256:{digest}" }}]\n'
+
+
+@pytest.mark.parametrize("name, public_version", [("pdm.lock", "1.0"), ("pdm.lock", "9.0"), ("poetry.lock", "1.0")])
+def test_a_public_package_never_replaces_the_one_whose_hash_is_locked(
+    tmp_path, monkeypatch, private_index, name, public_version
+) -> None:
+    for variable in ("PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS"):  # Only the other tool's own settings name the index.
+        monkeypatch.delenv(variable)
+    public = tmp_path / "served" / "public" / "rates"
+    next(public.iterdir()).unlink()
+    make_wheel(public, "rates", body="public", version=public_version)
+    file = project_with(tmp_path / "project", "pyproject.toml", "imaging")
+    installed(file)  # Later syntheses start from this one, and try uv's cache first.
+
+    write_files(file.parent, {"pyproject.toml": pyproject("imaging", "rates"), name: locked_privately(tmp_path)})
+    with pytest.raises(BundlingError, match=rf"rates=={public_version}.*{name}") as refused:
+        installed(file)
+    monkeypatch.setenv(re.search(r"set (UV_\w+)", str(refused.value))[1], private_index)
+    assert (bundle(requirements_lock=file).path / "rates" / "__init__.py").read_text() == "private"
+
+
+@pytest.mark.parametrize("hashes", [["sha256:" + "0" * 64, "{own}"], ["md5:" + "0" * 32], []], ids=len)
+def test_a_locked_package_needs_only_one_matching_hash_if_any_can_be_compared(tmp_path, wheelhouse, hashes) -> None:
+    own = make_wheel(wheelhouse, "codec").partition("--hash=")[2].strip()
+    files = ", ".join(f'{{ hash = "{one.format(own=own)}" }}' for one in hashes)
+    file = project_with(tmp_path / "project", "pyproject.toml", "codec")
+    write_files(file.parent, {"poetry.lock": f"{locking(codec='1.0')}files = [{files}]\n"})
+    assert installed(file)["codec"] == "1.0"
+
+
+def test_a_new_dependency_comes_from_the_private_index_although_uv_has_cached_a_public_one(
+    tmp_path, monkeypatch, private_index
+) -> None:
+    installed(project_with(tmp_path / "another project", "requirements.txt", "rates"))
+    monkeypatch.setenv("UV_INDEX", private_index)
+    installed(project_with(tmp_path / "project", "requirements.txt", "codec"))
+    file = project_with(tmp_path / "project", "requirements.txt", "codec", "rates")
+    assert (bundle(requirements_lock=file).path / "rates" / "__init__.py").read_text() == "private"
+
+
+@pytest.mark.parametrize(
+    "kind, is_remote",
+    [("requirements.txt", False), ("pyproject.toml", True), ("uv.lock", False), ("uv.lock", True), ("a.lock", False)],
+)
+def test_following_the_advice_about_find_links_deploys_the_private_package_despite_a_newer_public_one(
+    tmp_path, monkeypatch, private_index, kind, is_remote
+) -> None:
+    make_wheel(tmp_path / "served" / "public" / "rates", "rates", body="public", version="9.0")
+    links = f"{private_index}/rates/" if is_remote else str(tmp_path / "served" / "private" / "rates")
+    monkeypatch.delenv("PIP_EXTRA_INDEX_URL")
+    monkeypatch.delenv("UV_CONFIG_FILE")  # it would hide the project's settings
+    monkeypatch.setenv("PIP_FIND_LINKS", links)
+    monkeypatch.setenv("UV_FIND_LINKS", links)
+    make_wheel(write_files(tmp_path / "served/public/tiny-dependency", {"README": ""}), "tiny_dependency")
+    project = write_files(Path.cwd(), {"requirements.txt": "rates", "pyproject.toml": pyproject("rates")})
+    compile_command = ["pip", "compile", "--generate-hashes", "requirements.txt", "--output-file", kind]
+    command = {"uv.lock": ["lock"], "a.lock": compile_command}.get(kind)
+
+    def lock(*options: str) -> None:
+        if command:
+            uv.run([uv.find_uv(), *command, *options], cwd=project).check_returncode()
+
+    lock()
+    (error,) = index_errors(project / kind)
+    table, setting = re.search(r"add (\S+) to pyproject.toml, with (format = \S+) and", error).groups()
+    write_files(project, {"pyproject.toml": pyproject("rates", more=f'{table}\n{setting}\nurl = "{links}"\n')})
+    lock("--upgrade-package", "rates")
+    assert index_errors(project / kind) == []
+    assert (bundle(requirements_lock=project / kind).path / "rates" / "__init__.py").read_text() == "private"
+
+
+@pytest.mark.usefixtures("private_index")
+@pytest.mark.parametrize("option, count", [("", 1), ("--no-index", 0)])
+def test_find_links_in_a_requirements_file_count_only_without_an_index(tmp_path, monkeypatch, option, count) -> None:
+    links = tmp_path / "served" / "private" / "rates"
+    file = project_with(tmp_path / "project", "requirements.txt", option, f"--find-links {links}", "rates")
+    monkeypatch.delenv("PIP_EXTRA_INDEX_URL")
+    monkeypatch.setenv("PIP_FIND_LINKS", str(links))
+    assert len(bundle(requirements_lock=file).ignored_indexes) == count
+
+
+def test_a_pdm_source_of_links_is_advised_to_become_a_flat_index(tmp_path) -> None:
+    source = f'[[tool.pdm.source]]\nname = "ours"\ntype = "find_links"\nurl = "{INDEX}"\n'
+    file = write_files(tmp_path / "project", {"pyproject.toml": pyproject("imaging", more=source)}) / "pyproject.toml"
+    (problem,) = bundle(requirements_lock=file).ignored_indexes
+    assert 'format = "flat"' in problem
 
 
 @pytest.mark.parametrize("setting", ["uv.toml", "requirements.txt", "pyproject.toml"])
