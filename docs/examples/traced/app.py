@@ -1,4 +1,7 @@
-"""Trace a pipeline with the AWS Distro for OpenTelemetry layer."""
+"""Trace a pipeline with the AWS Distro for OpenTelemetry layer.
+
+Before you deploy, change `LAYER` to a version that supports Python 3.15. If there's none, see ``traced_sdk``.
+"""
 
 from pathlib import Path
 
