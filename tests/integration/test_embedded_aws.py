@@ -80,7 +80,7 @@ def create_function(aws, source, *, variables=None, empty_files=()):
             archive.writestr(name, "")
     aws.lambda_.create_function(
         FunctionName="own",
-        Runtime="python3.13",
+        Runtime="python3.15",
         Role="arn:aws:iam::000000000000:role/own",
         Handler="own.handle",
         Code={"ZipFile": code.getvalue()},

@@ -22,7 +22,7 @@ def create_from(aws, code, variables):
         archive.writestr("index.py", code)
     return aws.lambda_.create_function(
         FunctionName=uuid.uuid4().hex,
-        Runtime="python3.14",
+        Runtime="python3.15",
         Role="arn:aws:iam::000000000000:role/function",
         Handler="index.handle",
         Code={"ZipFile": content.getvalue()},

@@ -16,7 +16,7 @@ ERASE = ("erase", "--tenant", "acme", "--json")
 def function(name, handler, variables):
     properties = {
         "FunctionName": name,
-        "Runtime": "python3.13",
+        "Runtime": "python3.15",
         "Role": "arn:aws:iam::000000000000:role/unused",
         "Code": {"ZipFile": "pass"},
         "Handler": handler,

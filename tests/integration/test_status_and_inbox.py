@@ -160,7 +160,7 @@ def template(variables, **mapping):
         "FunctionName": "paused",
         "Code": {"ZipFile": "def handle(event, context): pass"},
         "Handler": "index.handle",
-        "Runtime": "python3.11",
+        "Runtime": "python3.15",
         "Role": "arn:aws:iam::000000000000:role/paused",
         "Environment": {"Variables": variables},
     }

@@ -13,7 +13,7 @@ from claim_check_cdk.base.templates import parse_json
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.packaging.bundling import RUNTIME_PACKAGE, has_function
 from claim_check_cdk.packaging.code_folders import how_to_find, importable_names, is_root, named
-from claim_check_cdk.packaging.lambda_runtime import ADDED_IN, BOTO3
+from claim_check_cdk.packaging.lambda_runtime import BOTO3
 from claim_check_cdk.packaging.requirements import requirements_of
 
 
@@ -85,8 +85,7 @@ def _check_folder(mistakes: Mistakes, folder: Path, *, as_root: bool) -> None:
 
 def _shadowing_names(folder: Path, *, as_root: bool) -> list[str]:
     has_own_boto3 = as_root and any(folder.glob("*.dist-info"))
-    standard = sys.stdlib_module_names.difference(ADDED_IN)  # a rule checks those against the function's own Python
-    reserved = standard if has_own_boto3 else standard | BOTO3
+    reserved = sys.stdlib_module_names if has_own_boto3 else sys.stdlib_module_names | BOTO3
     return sorted(reserved & (importable_names(folder) if as_root else {named(folder).name}))
 
 

@@ -1,7 +1,7 @@
 """Scans a handler's imports, without running any code, to find modules that are missing from its Lambda asset.
 
-Only a module's top-level statements count. An import inside a function, or under ``if``, ``try``, or ``with``, is
-treated as optional.
+Only a module's top-level statements count. An import that is lazy, inside a function, or under ``if``, ``try``, or
+``with`` is treated as optional.
 """
 
 from __future__ import annotations
@@ -45,11 +45,10 @@ class ImportScan:
         syntax_errors: The file, line, and message for each module that this interpreter can't parse.
     """
 
-    def __init__(self, asset: Path, *, own: Collection[str], python_minor: int) -> None:
+    def __init__(self, asset: Path, *, own: Collection[str]) -> None:
         """Prepare to scan an asset. ``own`` has the names of the user's top-level modules and packages."""
         self._asset = asset
         self._followed = {*own, _POWERTOOLS}
-        self._python_minor = python_minor
         self._seen: set[str] = set()
         self._has_own_tracer = False
         self.changes_imports = False
@@ -58,7 +57,7 @@ class ImportScan:
     def missing(self, module: str, place: str | None = None) -> Iterator[MissingImport]:
         """Yield the modules that importing ``module`` needs but the asset lacks. Each is reported only once."""
         parts = module.split(".")
-        if not self._is_regular(parts[0]) and has_module(parts[0], self._python_minor):
+        if not self._is_regular(parts[0]) and has_module(parts[0]):
             return
         for length in range(1, len(parts) + 1):
             name = ".".join(parts[:length])
@@ -94,6 +93,8 @@ class ImportScan:
             place = f"{file.relative_to(self._asset).as_posix()}:{statement.lineno}" if is_own else imported_at
             tracers |= _names_of_tracer(statement)
             match statement:
+                case ast.Import(is_lazy=1) | ast.ImportFrom(is_lazy=1):
+                    continue
                 case ast.Import(names=names):
                     for alias in names:
                         yield from self.missing(alias.name, place)
@@ -126,8 +127,8 @@ class ImportScan:
         try:
             with warnings.catch_warnings(action="ignore"):  # Such as warnings about invalid escape sequences.
                 return ast.parse(source).body
-        except (SyntaxError, ValueError) as error:
-            line = getattr(error, "lineno", None) or 1
+        except SyntaxError as error:
+            line = error.lineno or 1
             self.syntax_errors.append(f"{file.relative_to(self._asset).as_posix()}:{line}: {error.args[0]}")
             return []
 

@@ -1,4 +1,4 @@
-"""The modules and system libraries that Lambda's Python runtimes provide by themselves."""
+"""The versions of Lambda's Python runtimes, and the modules that they provide by themselves."""
 
 from __future__ import annotations
 
@@ -10,19 +10,16 @@ BOTO3: Final = frozenset({"boto3", "botocore", "dateutil", "jmespath", "s3transf
 OLDEST_MINOR: Final = 15
 """The oldest Python 3 minor version that runs the library."""
 
-NEWEST_KNOWN_MINOR: Final = 15
-"""The newest Python 3 minor version that these lists cover. A later one may have additional standard modules."""
-
 _OTHERS: Final = frozenset(
     {"awslambdaric", "bootstrap", "pip", "runtime_client", "simplejson", "snapshot_restore_py", "test"}
 )
-ADDED_IN: Final = {"annotationlib": 14, "compression": 14, "profiling": 15}
 _REMOVED_IN: Final = {
     12: "asynchat asyncore distutils imp pkg_resources setuptools smtpd",
     13: "aifc audioop cgi cgitb chunk crypt imghdr lib2to3 mailcap nis nntplib ossaudiodev pipes sndhdr spwd sunau "
     "telnetlib uu xdrlib",
     15: "sre_compile sre_constants sre_parse",
 }
+"""The modules that code written for an earlier runtime may still import. An error explains where they went."""
 
 
 def minor_of(runtime_name: str) -> int | None:
@@ -31,13 +28,8 @@ def minor_of(runtime_name: str) -> int | None:
     return int(minor) if minor.isdecimal() else None
 
 
-def has_module(name: str, minor: int) -> bool:
-    """Return whether Lambda's Python 3.``minor`` runtime provides a top-level module."""
-    removed = removed_in(name)
-    if removed is not None:
-        return minor < removed
-    if name in ADDED_IN:
-        return minor >= ADDED_IN[name]
+def has_module(name: str) -> bool:
+    """Return whether Lambda's runtime for this version of Python provides a top-level module."""
     return name in sys.stdlib_module_names or name in BOTO3 | _OTHERS or name.startswith("_")
 
 

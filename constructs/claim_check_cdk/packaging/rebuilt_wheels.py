@@ -79,9 +79,7 @@ def _link_folders(lines: Sequence[tuple[Path, str]], base: Path) -> list[Path]:
     folders = [base / _path(option.partition(" ")[2], base) for option in configured_sources(base)]
     for file, line in lines:
         if option := _FIND_LINKS.fullmatch(line):
-            link = _path(option[1], base)
-            # uv looks next to the file. Its older releases, such as 0.9, look in the current directory.
-            folders.append(file.parent / link if (file.parent / link).is_dir() else base / link)
+            folders.append(file.parent / _path(option[1], base))
     return list(dict.fromkeys(folder.resolve() for folder in folders if folder.is_dir()))
 
 

@@ -14,7 +14,7 @@ from claim_check_cdk.functions.handler_code import modules_loaded
 from claim_check_cdk.packaging.bundling import RUNTIME_PACKAGE, Bundle
 from claim_check_cdk.packaging.code_folders import child_with, importable_names, parent_with, portable_path, source_of
 from claim_check_cdk.packaging.import_scan import ImportScan, MissingImport
-from claim_check_cdk.packaging.lambda_runtime import ADDED_IN, NEWEST_KNOWN_MINOR, removed_in
+from claim_check_cdk.packaging.lambda_runtime import minor_of, removed_in
 from claim_check_cdk.packaging.wheels import versions_in
 from claim_check_cdk.rules.findings import Finding
 
@@ -41,12 +41,12 @@ def check_imports(
     """Check the handlers' imports. A missing module is only noted if something else, such as a layer, could have it."""
     variables = function.properties.get("Environment", {})
     variables = variables.get("Variables") if isinstance(variables, dict) else None
-    minor = str(function.properties.get("Runtime")).removeprefix("python3.")
-    if not isinstance(variables, dict | None) or not minor.isdecimal():
+    minor = minor_of(str(function.properties.get("Runtime")))
+    if not isinstance(variables, dict | None) or minor is None:
         return
     modules = modules_loaded(entry_point, variables or {})
     folders = {Path(folder): place for folder, place in asset.sources.items() if place != RUNTIME_PACKAGE}
-    scan = ImportScan(asset.path, own=_own_names(modules, folders), python_minor=int(minor))
+    scan = ImportScan(asset.path, own=_own_names(modules, folders))
     missing = [absent for module in modules for absent in scan.missing(module)]
 
     other_sources = {
@@ -56,7 +56,7 @@ def check_imports(
         "its environment adds it": any(name in (variables or {}) for name in _PATH_VARIABLES),
         "its code adds it to the import path": scan.changes_imports,
         "an override replaced its handler": function.properties.get("Handler") != entry_point,
-        "its Python version includes it": int(minor) > NEWEST_KNOWN_MINOR,
+        "its Python version includes it": minor > sys.version_info.minor,
     }
     doubt = next((reason for reason, applies in other_sources.items() if applies), None)
     unless = "" if doubt is None else f" unless {doubt}"
@@ -67,16 +67,11 @@ def check_imports(
         fix = _fix_for(absent, modules, folders, requirements)
         yield Finding(_RULE, function, value, limit, fix, severity=severity)
     for error in scan.syntax_errors:
-        yield _syntax_error(function, error, minor=int(minor), may_be_unused=doubt is not None)
+        yield _syntax_error(function, error, minor=minor, may_be_unused=doubt is not None)
     if _lacks_libpq(asset.path):
         limit = f"neither Lambda nor the function's asset has it, so importing psycopg would fail{unless}"
         fix = "depend on psycopg[binary], which includes libpq"
         yield Finding(_RULE, function, "psycopg needs the library libpq", limit, fix, severity=severity)
-    for name, added in ADDED_IN.items():  # `HandlerCode` checks the other standard modules, which every runtime has.
-        if added <= int(minor) and source_of(asset.path, name) and not has_other_code:
-            limit = f"Python 3.{minor} has one too, so importing either can fail"
-            fix = "rename it, and update its imports"
-            yield Finding(_RULE, function, f"has a module named {name}", limit, fix)
 
 
 def _own_names(modules: list[str], folders: Mapping[Path, str]) -> set[str]:

@@ -14,7 +14,6 @@ from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, ForeignMessa
 from claim_check_cdk.packaging import uv
 from claim_check_cdk.packaging.bundling import BundlingError, bundle
 from claim_check_cdk.packaging.import_scan import ImportScan
-from claim_check_cdk.packaging.lambda_runtime import has_module
 from claim_check_cdk.packaging.requirements import requirements_of
 from claim_check_cdk.packaging.wheels import versions_in
 from tests.support.templates import all_errors_of
@@ -24,8 +23,6 @@ pytestmark = pytest.mark.slow
 
 HANDLE = "def handle(message, tx): ...\n"
 HERE = f"{sys.version_info.major}.{sys.version_info.minor}"
-# Naming a runtime that the CDK lacks would make cdk-nag report every later test's functions as outdated.
-PARSED_HERE = min(HERE, "3.14")
 PYPROJECT = '[project]\nname = "shop"\nversion = "1"\n'
 
 
@@ -209,6 +206,9 @@ def library() -> Path:
         ("from . import native, handler\nimport shop.native, shop.data", ""),
         ("from shop import hidden", ""),
         ("syntax of tomorrow", ""),
+        ("\0", ""),
+        ("lazy import ujson\nlazy from . import helpers", ""),
+        ("import profiling, sre_parse", "sre_parse"),
     ],
 )
 def test_the_import_scan_reports_only_imports_that_would_fail_at_startup(tmp_path, library, source, missing) -> None:
@@ -223,7 +223,7 @@ def test_the_import_scan_reports_only_imports_that_would_fail_at_startup(tmp_pat
     write_files(tmp_path, files)
     for entry in library.iterdir():
         (tmp_path / entry.name).symlink_to(entry)
-    scan = ImportScan(tmp_path, own={"shop"}, python_minor=14)
+    scan = ImportScan(tmp_path, own={"shop"})
     assert [one.module for one in scan.missing("shop.handler")] == missing.split()
 
 
@@ -283,14 +283,11 @@ def test_a_missing_import_does_not_fail_synthesis_when_it_may_be_provided_at_run
 def test_an_outdated_boto3_fails_synthesis(tmp_path, stack) -> None:
     files = {"main.py": HANDLE, "boto3/__init__.py": "", "boto3-1.20.0.dist-info/METADATA": ""}
     ClaimCheckFunction(stack, "Function", handler="main.handle", handler_package=write_files(tmp_path, files))
-    assert "boto3 1.20.0, but the library needs boto3>=1.37" in all_errors(stack)
+    assert "boto3 1.20.0, but the library needs boto3>=1.43" in all_errors(stack)
 
 
-def pipeline_of(stack, folder, handler="handler.handle", python=PARSED_HERE):
-    options = {"runtime": lambda_.Runtime(f"python{python}", lambda_.RuntimeFamily.PYTHON)}
-    return ClaimCheckPipeline(
-        stack, "Pipeline", handler=handler, handler_package=folder, alarms=False, function_options=options
-    )
+def pipeline_of(stack, folder, handler="handler.handle"):
+    return ClaimCheckPipeline(stack, "Pipeline", handler=handler, handler_package=folder, alarms=False)
 
 
 @pytest.mark.usefixtures("runtime")
@@ -424,20 +421,3 @@ def test_an_ingests_namespace_package_may_have_a_module_with_a_standard_name(tmp
         stack, "Ingest", apply_put="shop.files:handle", apply_delete="shop.files:handle", handler_package=code
     )
     assert (ingest.reconciler.construct.bundle.path / "shop" / "types.py").is_file()
-
-
-@pytest.mark.usefixtures("runtime")
-@pytest.mark.parametrize(
-    "name, version, clashes",
-    [("compression", "3.13", False), ("compression", "3.14", True), ("profiling", "3.14", False)],
-)
-def test_a_new_standard_module_clashes_only_if_the_runtime_has_it(tmp_path, stack, name, version, clashes) -> None:
-    code = write_files(tmp_path / "code", {"main.py": f"import {name}\n{HANDLE}", f"{name}.py": ""})
-    options = {"runtime": lambda_.Runtime(f"python{version}", lambda_.RuntimeFamily.PYTHON)}
-    ClaimCheckFunction(stack, "Api", handler="main.handle", handler_package=code, function_options=options)
-    assert (f"module named {name}" in all_errors(stack)) == clashes
-
-
-@pytest.mark.parametrize("name, in_3_14, in_3_15", [("profiling", False, True), ("sre_parse", True, False)])
-def test_a_runtimes_modules_do_not_depend_on_the_python_that_synthesizes(name, in_3_14, in_3_15):
-    assert (has_module(name, 14), has_module(name, 15)) == (in_3_14, in_3_15)

@@ -111,6 +111,7 @@ def test_a_rebuilt_wheel_in_an_included_file_is_reported_with_its_new_hash(proje
 
 def test_a_rebuilt_wheel_in_a_flat_index_is_reported(project, monkeypatch):
     option = build_rates(project / "vendor", "VAT = 19")
+    make_wheel(project / "vendor", "tiny_dependency")
     settings = f'[[index]]\nurl = "{(project / "vendor").as_uri()}"\nformat = "flat"\ndefault = true\n'
     write_files(project, {"requirements.txt": f"rates==1.0 {option}", "uv.toml": settings})
     monkeypatch.setenv("UV_CONFIG_FILE", str(project / "uv.toml"))

@@ -475,8 +475,7 @@ def locked_privately(tmp_path: Path) -> str:
 def test_a_public_package_never_replaces_the_one_whose_hash_is_locked(
     tmp_path, monkeypatch, private_index, name, public_version
 ) -> None:
-    for variable in ("PIP_EXTRA_INDEX_URL", "PIP_FIND_LINKS"):  # Only the other tool's own settings name the index.
-        monkeypatch.delenv(variable)
+    monkeypatch.delenv("PIP_EXTRA_INDEX_URL")  # Only the other tool's own settings name the index.
     public = tmp_path / "served" / "public" / "rates"
     next(public.iterdir()).unlink()
     make_wheel(public, "rates", body="public", version=public_version)
@@ -587,46 +586,46 @@ def test_checking_the_indexes_ignores_uvs_settings_for_locking(tmp_path, monkeyp
 
 @pytest.fixture
 def powertools(runtime, wheelhouse) -> dict[str, str]:
-    """The lines of four releases, of which the library has locked 3.30."""
+    """The lines of four releases, of which the library has locked 3.50."""
     lines = {
-        one: make_wheel(wheelhouse, "aws_lambda_powertools", version=one) for one in ("2.43", "3.9", "3.30", "3.40")
+        one: make_wheel(wheelhouse, "aws_lambda_powertools", version=one) for one in ("2.43", "3.45", "3.50", "3.60")
     }
-    (runtime / "requirements.lock").write_text(lines["3.30"])
+    (runtime / "requirements.lock").write_text(lines["3.50"])
     return lines
 
 
 @every_kind
 @pytest.mark.usefixtures("powertools")
 def test_the_users_version_of_a_shared_dependency_replaces_the_librarys(tmp_path, kind) -> None:
-    asset = bundle(requirements_lock=project_with(tmp_path / "project", kind, "aws-lambda-powertools==3.9")).path
-    assert [info.name for info in asset.glob("*.dist-info")] == ["aws_lambda_powertools-3.9.dist-info"]
+    asset = bundle(requirements_lock=project_with(tmp_path / "project", kind, "aws-lambda-powertools==3.45")).path
+    assert [info.name for info in asset.glob("*.dist-info")] == ["aws_lambda_powertools-3.45.dist-info"]
 
 
 def test_bundled_powertools_version_is_kept_if_unpinned_or_pinned_only_for_windows(tmp_path, powertools) -> None:
-    ours = {"aws-lambda-powertools": "3.30"}
+    ours = {"aws-lambda-powertools": "3.50"}
     assert installed(project_with(tmp_path / "any", "requirements.txt", "aws-lambda-powertools")) == ours
-    on_windows = powertools["3.9"].replace(" --hash", " ; sys_platform == 'win32' --hash")
+    on_windows = powertools["3.45"].replace(" --hash", " ; sys_platform == 'win32' --hash")
     assert installed(project_with(tmp_path / "windows", "requirements.txt", on_windows)) == ours
 
 
 def test_a_version_that_the_library_cannot_use_is_rejected(tmp_path, powertools) -> None:
-    with pytest.raises(BundlingError, match=r"2\.43, but the library needs aws-lambda-powertools>=3\.8,<4\. Fix"):
+    with pytest.raises(BundlingError, match=r"2\.43, but the library needs aws-lambda-powertools>=3\.42,<4\. Fix"):
         installed(project_with(tmp_path / "project", "requirements.txt", powertools["2.43"]))
 
 
 @pytest.mark.usefixtures("powertools")
 def test_the_bundle_uses_the_vendored_powertools_when_the_code_folder_contains_a_copy(tmp_path) -> None:
-    files = {"aws_lambda_powertools/__init__.py": "OWN = 1", "aws_lambda_powertools-3.9.dist-info/METADATA": ""}
+    files = {"aws_lambda_powertools/__init__.py": "OWN = 1", "aws_lambda_powertools-3.45.dist-info/METADATA": ""}
     root = write_files(tmp_path / "lambda", {**files, "requirements.txt": "aws-lambda-powertools"})
     assert requirements_of(root) is None
-    assert versions_in(bundle(root=root).path) == {"aws-lambda-powertools": "3.9"}
+    assert versions_in(bundle(root=root).path) == {"aws-lambda-powertools": "3.45"}
 
 
 def test_mismatched_psycopg_and_psycopg_binary_versions_are_rejected(tmp_path, runtime, wheelhouse) -> None:
-    lock = "".join(make_wheel(wheelhouse, name, version="3.3") for name in ("psycopg", "psycopg_binary"))
+    lock = "".join(make_wheel(wheelhouse, name, version="3.4") for name in ("psycopg", "psycopg_binary"))
     (runtime / "requirements-postgres.lock").write_text(lock)
-    file = project_with(tmp_path / "project", "requirements.txt", make_wheel(wheelhouse, "psycopg", version="3.2"))
-    with pytest.raises(BundlingError, match=re.escape("psycopg 3.2 and psycopg-binary 3.3")):
+    file = project_with(tmp_path / "project", "requirements.txt", make_wheel(wheelhouse, "psycopg", version="3.3"))
+    with pytest.raises(BundlingError, match=re.escape("psycopg 3.3 and psycopg-binary 3.4")):
         installed(file, postgres=True)
 
 
@@ -663,8 +662,8 @@ def test_an_edit_is_deployed_however_its_include_is_spelled(tmp_path, wheelhouse
 
 @pytest.mark.usefixtures("powertools")
 def test_the_metadata_left_by_a_vendored_packages_other_versions_is_ignored(tmp_path):
-    files = {f"aws_lambda_powertools-{version}.dist-info/METADATA": "" for version in ("2.9", "3.9", "3.20", "4.0")}
-    assert versions_in(bundle(root=write_files(tmp_path / "code", files)).path)["aws-lambda-powertools"] == "3.20"
+    files = {f"aws_lambda_powertools-{version}.dist-info/METADATA": "" for version in ("2.9", "3.45", "3.100", "4.0")}
+    assert versions_in(bundle(root=write_files(tmp_path / "code", files)).path)["aws-lambda-powertools"] == "3.100"
 
 
 @pytest.mark.parametrize(

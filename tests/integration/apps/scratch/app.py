@@ -19,7 +19,7 @@ closed = s3.Bucket(stack, "Closed")
 function = lambda_.Function(
     stack,
     "Function",
-    runtime=lambda_.Runtime.PYTHON_3_14,
+    runtime=lambda_.Runtime("python3.15", lambda_.RuntimeFamily.PYTHON),
     architecture=lambda_.Architecture.ARM_64,
     handler="copier.handler",
     code=lambda_.Code.from_asset("function"),
