@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
 Schema: TypeAlias = Mapping[str, Any]
@@ -73,6 +73,21 @@ def fields_of(model: Schema, config: Schema) -> list[ModelField]:
             paths = []
         fields.append(ModelField(name, written, not field.get("serialization_exclude"), paths, field["schema"]))
     return fields
+
+
+def value_at(path: list[Any], source: Any) -> object:
+    """Return the part of a JSON value that one of a field's paths leads to, or None."""
+    try:
+        for step in path:
+            source = source[step]
+    except (LookupError, TypeError):
+        return None
+    return source
+
+
+def is_generated(kind: type, factory: Callable[[], object]) -> bool:
+    """Return whether a default is made up, like an ID or a time, rather than an empty start for ``__post_init__``."""
+    return not isinstance(factory, type) and (not hasattr(kind, "__post_init__") or bool(factory()))
 
 
 def attributes_of(value: Any) -> dict[str, Any] | None:

@@ -211,7 +211,7 @@ class Derived:
 
 def test_a_field_that_post_init_derives_is_not_lost():
     assert round_trip(Derived(4)) == Derived(4)
-    stale = asdict(Derived(4)) | {"double": 1, "triple": 1, "parts": []}
+    stale = asdict(Derived(4)) | {"double": 1, "triple": 1, "parts": [], "euros": "0.040"}
     assert parse(Event.json(stale, event_type="Filed", tenant_id="acme").payload, Derived) == Derived(4)
 
 

@@ -290,6 +290,12 @@ def test_a_column_is_not_replaced_by_a_generated_value(decorate, methods):
     assert read("Cents,Note\n4,a\n", row(init=False))[0].cents == 4
 
 
+def test_a_column_is_not_replaced_by_the_time_even_if_the_clock_has_not_moved():
+    fields = [("cents", int), ("day", date, field(init=False, default_factory=date.today))]
+    with pytest.raises(InvalidSetting, match=r"Row\.day"):
+        read("cents,day\n4,2026-07-01\n", make_dataclass("Row", fields, namespace={"__post_init__": lambda _: None}))
+
+
 def test_a_column_that_post_init_derives_is_ignored():
     fields = [("cents", int), ("euros", Decimal, field(init=False, default_factory=lambda: Decimal(0)))]
     row = make_dataclass("Row", fields, namespace={"__post_init__": lambda row: setattr(row, "euros", row.cents / 100)})
