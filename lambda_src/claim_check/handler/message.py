@@ -289,7 +289,8 @@ class Message:
             InvalidPayload: The payload isn't valid JSON, fails validation, or has a value that pydantic would lose,
                 such as a masked secret. The error names the invalid fields but never their values.
             PayloadTooLarge: The result wouldn't fit in the function's memory.
-            InvalidSetting: pydantic isn't installed.
+            InvalidSetting: pydantic isn't installed or wouldn't validate the model, or nothing tells a union's members
+                apart.
         """
         return self._readable().parse(model)
 

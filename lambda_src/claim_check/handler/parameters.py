@@ -23,6 +23,7 @@ _UNRESOLVED: Final = (
     "{name}: the annotation of `{parameter}` can't be resolved, so it's unknown whether that's the payload. Fix: "
     "import or define the type above the handler, at the top level of its module, and not under TYPE_CHECKING"
 )
+_UNRESOLVED_SECOND: Final = _UNRESOLVED + ". If it's the transaction, name it `tx`"
 _NOT_A_MODEL: Final = (
     "{name}: the annotation of `{parameter}` isn't Message, a pydantic 2 model, or a dataclass. Fix: annotate it with "
     "one of those. With Message, read the payload with a method such as json() or read()"
@@ -51,7 +52,6 @@ class _Kind(Enum):
     PAYLOAD = "payload"
     ANYTHING = "anything"
     UNRESOLVED = "unresolved"
-    UNRESOLVED_MODEL = "model, beside a name that's unresolved"
     OPTIONAL_MODEL = "model with a default"
     OTHER_CLASS = "other class"
 
@@ -115,9 +115,9 @@ def _check_first(wish: _Wish, name: str, *, is_decorated: bool) -> None:
 
 
 def _check_second(wish: _Wish, name: str) -> None:
-    """Refuse a second parameter that would get the transaction, although it mentions a model."""
-    if wish.kind is _Kind.UNRESOLVED_MODEL:
-        raise InvalidSetting(_UNRESOLVED.format(name=name, parameter=wish.parameter.name))
+    """Refuse a second parameter that would get the transaction, although it may want the payload."""
+    if wish.kind is _Kind.UNRESOLVED:
+        raise InvalidSetting(_UNRESOLVED_SECOND.format(name=name, parameter=wish.parameter.name))
     if wish.kind is _Kind.OPTIONAL_MODEL:
         raise InvalidSetting(_HAS_DEFAULT.format(name=name, parameter=wish.parameter.name))
 
@@ -160,7 +160,7 @@ def _wish_of(parameter: Parameter, namespace: dict[str, Any], *, is_first: bool)
         is_failed_import = isinstance(error.__cause__, ImportError)  # Python marks a lazy import's error this way
         if is_failed_import and (is_first or _is_required(parameter)):
             raise
-        annotation, kind = None, _kind_in_text(str(parameter.annotation), namespace)
+        annotation, kind = None, _kind_in_text(str(parameter.annotation))
         if is_first and kind is not _Kind.MESSAGE:  # it may be a model, even with a name such as CardTransaction
             return _Wish(parameter, _Kind.UNRESOLVED, None)
     if kind is _Kind.PAYLOAD and not is_first and not _is_required(parameter):
@@ -175,13 +175,10 @@ def _evaluated(annotation: object, namespace: dict[str, Any]) -> Any:
     return typing.get_type_hints(holder, namespace, include_extras=True)["it"]
 
 
-def _kind_in_text(annotation: str, namespace: dict[str, Any]) -> _Kind:
-    names = re.findall(r"\w+", annotation)
-    if "Message" in names:
+def _kind_in_text(annotation: str) -> _Kind:
+    if re.search(r"\bMessage\b", annotation):
         return _Kind.MESSAGE
-    if any(_kind_of_class(namespace.get(name)) is _Kind.PAYLOAD for name in names):
-        return _Kind.UNRESOLVED_MODEL
-    return _Kind.TX if any(name.endswith("Transaction") for name in names) else _Kind.UNRESOLVED
+    return _Kind.TX if re.search(r"Transaction\b", annotation) else _Kind.UNRESOLVED
 
 
 def _kind_of(annotation: Any, enclosing: tuple[object, ...] = ()) -> _Kind:
@@ -236,4 +233,4 @@ def _parsing(wish: _Wish, name: str) -> Callable[[Any], object]:
         raise InvalidSetting(f"{name}: {error}") from None
     except Exception as error:
         raise InvalidSetting(_UNPARSABLE.format(name=name, parameter=wish.parameter.name)) from error
-    return lambda message: message.parse(ModelOfEvent(parser, message.event_type))
+    return lambda message: message.parse(ModelOfEvent(parser, message.event_type, message.event_version))

@@ -85,10 +85,10 @@ class Parser:
         self._widest = max(1, *(len(fields_in(part)) for part in parts))
         self._lost_values = LostValues(self._schema)
         union = ModelUnion(self._schema)
-        self._union = union if len(union.classes) > 1 and narrowed is None else None
+        self._union = union if len(union.classes) > 1 else None
         self._narrowed: dict[frozenset[type], Parser] = {}
 
-    def read(self, payload: Payload, event_type: str = "") -> Any:
+    def read(self, payload: Payload, event_type: str = "", event_version: int = 1) -> Any:
         validator = self._validator
         estimate = partial(parsing.json_memory, dict_bytes=_OBJECT_BYTES)
         if payload.length * (self._widest * _FIELD_BYTES + _OBJECT_BYTES) <= _NEGLIGIBLE_BYTES:
@@ -110,12 +110,12 @@ class Parser:
         except ValidationError as error:
             raise InvalidPayload(self._describe(error)) from error
         if union := self._union:
-            named = union.named.get(event_type)
+            named = union.named_by(event_type, event_version)
             if named and union.could_be(type(result), named, document):
                 del result, document
                 return self._narrowed_to(union, named).read(payload)
-            if union.twins and not (named and type(result) in named):
-                self._require_no_twin(union, result, document)
+            if union.twins:
+                self._require_no_twin(union, named if type(result) in named else union.classes, result, document)
         self._lost_values.check(result, document)
         if "int" in self._types:
             require_exact_integers(result, document)
@@ -126,13 +126,15 @@ class Parser:
             self._narrowed[classes] = Parser(self._model, union.narrowed_to(classes))
         return self._narrowed[classes]
 
-    def _require_no_twin(self, union: ModelUnion, result: object, document: str) -> None:
+    def _require_no_twin(self, union: ModelUnion, candidates: frozenset[type], result: object, document: str) -> None:
         """Raise `InvalidSetting` if the union's order alone has decided. A shared validator can tell twins apart."""
-        for kind in union.twins.keys() & set(map(type, result) if isinstance(result, list) else [type(result)]):
-            others = self._narrowed_to(union, union.classes - {kind})
-            with suppress(ValidationError):
-                others._failing_fast.validate_json(document)  # noqa: SLF001 - an instance of this class
-                raise InvalidSetting(_TWINS.format(kind.__name__, union.twins[kind].__name__))
+        kinds = set(map(type, result)) if isinstance(result, list | tuple) else {type(result)}
+        for kind in kinds & union.twins.keys():
+            if twins := union.twins[kind] & candidates:
+                others = self._narrowed_to(union, twins | (kinds - {kind}))
+                with suppress(ValidationError):
+                    others._failing_fast.validate_json(document)  # noqa: SLF001 - an instance of this class
+                    raise InvalidSetting(_TWINS.format(kind.__name__, min(twin.__name__ for twin in twins)))
 
     @cached_property
     def _failing_fast(self) -> SchemaValidator:
@@ -189,6 +191,7 @@ class ModelOfEvent(NamedTuple):
 
     parser: Parser
     event_type: str
+    event_version: int
 
 
 @lru_cache(maxsize=256)
@@ -199,7 +202,7 @@ def _parser_of(model: Any, _spelling: str) -> Parser:
 
 def read_model(payload: Payload, model: Any) -> Any:
     if type(model) is ModelOfEvent:
-        return model.parser.read(payload, model.event_type)
+        return model.parser.read(payload, model.event_type, model.event_version)
     return _parser_of(model, "" if isinstance(model, type) else repr(model)).read(payload)
 
 

@@ -11,9 +11,12 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from claim_check.payloads.nested import ModelField, Schema, fields_in, fields_of
+from claim_check.payloads.nested import ModelField, Schema, fields_in, fields_of, value_at
 
 _CLASSES: Final = frozenset({"model", "dataclass"})
+
+_CONTENT_KEYS: Final = {"list": "items_schema", "tuple": "items_schema", "json-or-python": "json_schema"}
+"""Where a list, a tuple, and a Sequence keep their content. Other wrappers, such as validators, use ``schema``."""
 
 _NOT_FOR_MATCHING: Final = frozenset(
     {
@@ -36,8 +39,7 @@ class ModelUnion:
 
     Attributes:
         classes: Those models.
-        twins: For each model that has one, another with the same fields, types, and constraints.
-        named: The models that each event type names.
+        twins: For each model that has any, the others with the same fields, types, and constraints.
     """
 
     def __init__(self, schema: Schema) -> None:
@@ -45,27 +47,71 @@ class ModelUnion:
         self._definitions = {part["ref"]: part for part in schema.get("definitions", ())}
         members = list(self._members(schema, schema))
         self.classes = frozenset(model["cls"] for model, _, _ in members)
-        self._fields = {model["cls"]: fields_of(model, model.get("config", {})) for model, _, _ in members}
+        self._fields = {model["cls"]: _fields_of(model) for model, _, _ in members}
+        self._inner: dict[int, dict[type, list[ModelField]]] = {}
         shapes = [(model["cls"], _shape(choice, choice.get("ref"))) for model, choice, _ in members]
-        self.twins = {one: other for one, shape in shapes for other, its in shapes if one is not other and shape == its}
-        self.named: dict[str, frozenset[type]] = {}
+        self.twins: dict[type, frozenset[type]] = {}
+        for kind, shape in shapes:
+            if twins := frozenset(other for other, its in shapes if other is not kind and its == shape):
+                self.twins[kind] = twins
+        self._named: dict[str, frozenset[type]] = {}
         for kind in (model["cls"] for model, _, is_item in members if not is_item):
             for name in (kind.__name__, re.sub(r"V\d+$", "", kind.__name__)):
-                self.named[name] = self.named.get(name, frozenset()) | {kind}
+                self._named[name] = self._named.get(name, frozenset()) | {kind}
+
+    def named_by(self, event_type: str, version: int) -> frozenset[type]:
+        """Return the models that an event's type names. Its version decides only between twins."""
+        named = self._named.get(event_type, frozenset())
+        for name in (f"{event_type}V{version}", event_type):
+            if exact := {kind for kind in named if kind.__name__ == name}:
+                return named.difference(*(self.twins.get(kind, ()) for kind in exact)) | exact
+        return named
 
     def could_be(self, chosen: type, named: frozenset[type], document: str) -> bool:
         """Return whether one of the ``named`` models reads all that the ``chosen`` one has read from a document."""
         if chosen not in self.classes or chosen in named:
             return False
         is_root = getattr(chosen, "__pydantic_root_model__", False)
+        fields = self._fields[chosen]
+        given = json.loads(document)
         for kind in named:
-            own = [field for field in self._fields[chosen] if not _is_shared(field, self._fields[kind])]
-            if is_root != getattr(kind, "__pydantic_root_model__", False) or not all(one.has_default for one in own):
+            others = self._fields[kind]
+            lacks_required = not all(field.has_default or _sharing_key(field, others) for field in fields)
+            if is_root != getattr(kind, "__pydantic_root_model__", False) or lacks_required:
                 continue
-            given = json.loads(document) if own else ()
-            if not isinstance(given, dict) or not any(path[0] in given for field in own for path in field.paths):
+            if not self._reads_more(fields, others, given, is_subclass=issubclass(chosen, kind)):
                 return True
         return False
+
+    def _reads_more(
+        self, fields: list[ModelField], others: list[ModelField], given: object, *, is_subclass: bool = False
+    ) -> bool:
+        """Return whether a JSON value has, at any depth, a key or a tag that only the first of two models reads."""
+        if isinstance(given, list):
+            return any(self._reads_more(fields, others, item) for item in given)
+        if not isinstance(given, dict):
+            return False
+        for field in fields:
+            for path in field.paths:
+                value = value_at(path, given)
+                if value is None and not (len(path) == 1 and path[0] in given):
+                    continue
+                same = _sharing_key(field, others)
+                if not same or _is_own_tag(value, field, same, is_subclass=is_subclass):
+                    return True
+                mine = self._models_in(field)
+                theirs = {kind: its for other in same for kind, its in self._models_in(other).items()}
+                inner = [one for kind, its in mine.items() if kind not in theirs for one in its]
+                if inner and theirs and self._reads_more(inner, [one for its in theirs.values() for one in its], value):
+                    return True
+        return False
+
+    def _models_in(self, field: ModelField) -> dict[type, list[ModelField]]:
+        """Return the models that a field's value or its items can be, with their fields."""
+        if id(field.schema) not in self._inner:
+            members = self._members(field.schema, field.schema)
+            self._inner[id(field.schema)] = {model["cls"]: _fields_of(model) for model, _, _ in members}
+        return self._inner[id(field.schema)]
 
     def narrowed_to(self, classes: frozenset[type]) -> Schema:
         """Return the schema without the union's other members. The validators around the union stay."""
@@ -82,9 +128,11 @@ class ModelUnion:
         if target["type"] == "union":
             choices = [kept for choice in self._choices(target) if (kept := self._narrowed(choice, classes, path))]
             return copy | {"choices": choices} if choices else None
-        key = _inner_key(target)
-        inner = key and self._narrowed(target[key], classes, path)
-        return copy | {key: inner} if inner else None
+        key, content = _content_of(target)
+        inner = content and self._narrowed(content, classes, path)
+        if not inner:
+            return None
+        return copy | {key: [inner] if target["type"] == "tuple" else inner}
 
     def _members(self, part: Schema, choice: Schema, path: tuple[int, ...] = ()) -> Iterator[_Member]:
         part = self._resolved(part)
@@ -96,9 +144,9 @@ class ModelUnion:
         elif part["type"] == "union":
             for member in self._choices(part):
                 yield from self._members(member, member, path)
-        elif key := _inner_key(part):
-            for inner in self._members(part[key], choice, path):
-                yield inner._replace(is_item=inner.is_item or part["type"] == "list")
+        elif content := _content_of(part)[1]:
+            for inner in self._members(content, choice, path):
+                yield inner._replace(is_item=inner.is_item or part["type"] in {"list", "tuple"})
 
     def _resolved(self, part: Schema) -> Schema:
         while part["type"] == "definition-ref":  # an alias of an alias takes several steps
@@ -110,18 +158,31 @@ class ModelUnion:
         return [choice[0] if isinstance(choice, tuple) else choice for choice in union["choices"]]  # it has a label
 
 
-def _inner_key(part: Schema) -> str:
-    """Return where a list, a validator, or another wrapper keeps its content, or an empty string."""
-    key = "items_schema" if part["type"] == "list" else "schema"
-    return key if key in part else ""
+def _content_of(part: Schema) -> tuple[str, Schema | None]:
+    """Return the key under which a wrapper would keep its content, and that content."""
+    key = _CONTENT_KEYS.get(part["type"], "schema")
+    if part["type"] == "tuple":
+        return key, part[key][0] if len(part[key]) == 1 else None
+    return key, part.get(key)
 
 
-def _is_shared(field: ModelField, others: list[ModelField]) -> bool:
-    """Return whether another model reads a field's key too, other than as a tag with different values."""
-    keys = [path[0] for path in field.paths]
-    same = [other for other in others if any(path[0] in keys for path in other.paths)]
+def _fields_of(model: Schema) -> list[ModelField]:
+    return [field for field in fields_of(model, model.get("config", {})) if field.paths]
+
+
+def _sharing_key(field: ModelField, others: list[ModelField]) -> list[ModelField]:
+    """Return the fields that read the same key as a field, or a part of the document around it or inside it."""
+    return [
+        other
+        for other in others
+        if any(path[: len(its)] == its[: len(path)] for path in field.paths for its in other.paths)
+    ]
+
+
+def _is_own_tag(value: object, field: ModelField, others: list[ModelField], *, is_subclass: bool) -> bool:
+    """Return whether a value is a tag that the other fields reject, or that a subclass has narrowed them to."""
     tags = _tags(field)
-    return any(not tags or not (its := _tags(other)) or any(tag in its for tag in tags) for other in same)
+    return value in tags and all(its != tags if is_subclass else its and value not in its for its in map(_tags, others))
 
 
 def _tags(field: ModelField) -> list[object]:

@@ -5,13 +5,14 @@ import __future__
 
 import sys
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Decimal
-from functools import partial, wraps
+from functools import partial, reduce, wraps
+from operator import or_
 from typing import Annotated, Any, ClassVar, Literal, NewType, Protocol, TypeAliasType
 
 import pytest
-from pydantic import AfterValidator, BaseModel, Field, RootModel, create_model, field_validator
+from pydantic import AfterValidator, AliasPath, BaseModel, Field, RootModel, create_model, field_validator
 
 from claim_check import Event, InvalidSetting, Message, Router, Table, Transaction, expecting
 from claim_check.testing import run, run_batch, run_ingest, run_uploads
@@ -203,9 +204,12 @@ TYPED = {
     "from typing import TypeVar\nT = TypeVar('T', bound=Order)\ndef handle(a: T)": "Order",
     "def handle(a: Order | None = None)": "Order",
     # None of these asks the library for the payload.
-    "def handle(a: 'cc.Message', b: 'Tx')": "Message Transaction",
+    "def handle(a: 'cc.Message', tx: 'Tx')": "Message Transaction",
+    "class A(Order):\n def f(a, b: SqlTransaction): note(a, b)\nhandle = A.f": "Message Transaction",
     "def handle(a: Message | None, b: Any)": "Message Transaction",
     "type A = Message\ntype B = A\ndef handle(a: B, *, b: Refund = None)": "Message NoneType",
+    "type A = cc.Transaction\ndef handle(a, tx: A)": "Message Transaction",
+    "type A = dict[str, A] | int\ndef handle(a, b: A)": "Message Transaction",
     "def handle(a: HasId)": "Message",
     "def handle(message: dict)": "Message",
     "def handle(a, tx: Refund)": "Message Transaction",
@@ -232,16 +236,6 @@ def test_message_and_transaction_may_be_imported_only_for_type_checkers(is_postp
     assert seen == ["Order Message Transaction", "Message Transaction"]
 
 
-@pytest.mark.parametrize("value", ["cc.Transaction", "dict[str, Alias] | int"], ids=["for checkers", "recursive"])
-def test_an_alias_that_cannot_be_followed_to_its_end_asks_for_nothing(value):
-    if sys.version_info >= (3, 12):
-        alias = f"type Alias = {value}"
-    else:  # a `type` statement's value is evaluated when it's read
-        alias = f"class A:\n __value__ = property(lambda _: {value})\nAlias = A()"
-    run(define(f"{alias}\ndef handle(a, b: Alias)"))
-    assert seen == ["Message Transaction"]
-
-
 @pytest.mark.parametrize("load", [run, routed])
 @pytest.mark.parametrize(
     "source, text",
@@ -256,6 +250,8 @@ def test_an_alias_that_cannot_be_followed_to_its_end_asks_for_nothing(value):
         ("def handle(transaction: 'Elsewhere', tx)", "`transaction` can't be resolved"),
         ("def handle(a, b: 'Order | Elsewhere')", "`b` can't be resolved"),
         ("def handle(a, b: Order | Elsewhere)", "`b` can't be resolved"),
+        ("def handle(a, b: Elsewhere)", "`b` can't be resolved.* name it `tx`"),
+        ("type A = Order | Elsewhere\ndef handle(a, b: A)", "`b` can't be resolved"),
         ("type A = Order.Missing\ndef handle(a: A)", "`a` can't be resolved"),
         ("def handle(a, b: Order = None)", "`b` is a model with a default"),
         ("def handle(a: Iterable[Order])", "the payload's type has an Iterable.* Fix: use list"),
@@ -376,6 +372,19 @@ class Owed:
     cents: int
 
 
+@dataclass
+class Bought:
+    cents: int
+    euros: float = field(init=False)
+
+    def __post_init__(self):
+        self.euros = self.cents / 100
+
+
+@dataclass
+class Sold(Bought): ...
+
+
 Credited = model("Credited", Entry)
 Debited = model("Debited", Entry)
 CreditedV2 = model("CreditedV2", Entry, currency=(str, ...))
@@ -391,14 +400,26 @@ Renamed = TypeAliasType("Renamed", Posted)
 Thread = model("Thread", replies=(list["Thread"], []))
 Topic = model("Topic", replies=(list["Topic"], []))
 
+Brief = model("Brief", cents=(int, Field(validation_alias=AliasPath("detail", "cents"))))
+Detailed = model("Detailed", Brief, note=(str, Field("", validation_alias=AliasPath("detail", "note"))))
+Payment = model("Payment", Entry, kind=(str, ...))
+
 CENTS = {"cents": 4}
 
 
-def handled(annotation, event_type, payload):
+def holding(name, item):
+    return model(name, lines=(list[item], ...))
+
+
+def lines(**fields):
+    return {"lines": [CENTS, CENTS | fields]}
+
+
+def handled(annotation, event_type, payload, **fields):
     def handle(entry: annotation):
         note(entry)
 
-    return run(handle, payload, event_type=event_type)
+    return run(handle, payload, event_type=event_type, **fields)
 
 
 @pytest.mark.parametrize(
@@ -416,7 +437,20 @@ def handled(annotation, event_type, payload):
         (Credited | CreditedV2 | Debited | DebitedV2, "Debited", CENTS | {"currency": "EUR"}, "DebitedV2"),
         (Credited | Positive, "Positive", {"cents": -4}, None),
         (Credited | DebitedV2, "Debited", CENTS, None),
+        (Bought | Sold, "Sold", CENTS | {"euros": 0.04}, "Sold"),
+        (holding("Draft", Noted) | holding("Bill", Entry), "Bill", lines(), "Bill"),
+        (holding("Draft", Noted) | holding("Bill", dict), "Bill", lines(note="a"), "Bill"),
+        (holding("Draft", Paid | Due) | holding("Bill", Due), "Bill", lines(kind="due"), "Bill"),
+        (model("Cash", kind=(Literal["paid"], ...)) | model("Sale", kind=(str, ...)), "Sale", {"kind": "paid"}, "Sale"),
         # The payload decides.
+        (holding("Draft", Noted) | holding("Bill", Entry), "Bill", lines(note="a"), "Draft"),
+        (holding("Draft", Due) | holding("Bill", Paid), "Bill", lines(kind="due"), "Draft"),
+        (model("Card", Payment, kind=(Literal["card"], ...)) | Payment, "Payment", CENTS | {"kind": "card"}, "Card"),
+        (model("Draft", lines=(tuple[Noted, ...], ...)) | holding("Bill", Entry), "Bill", lines(note="a"), "Draft"),
+        (model("Draft", lines=(Sequence[Noted], ...)) | holding("Bill", Entry), "Bill", lines(note="a"), "Draft"),
+        (Brief | Detailed, "Brief", {"detail": CENTS | {"note": "a"}}, "Detailed"),
+        (Detailed | Brief, "Brief", {"detail": CENTS}, "Brief"),
+        (Gain | Loss | model("Unknown"), "Posted", CENTS, "Gain"),
         (Debited | DebitedV2, "Debited", CENTS | {"currency": "EUR"}, "DebitedV2"),
         (Debited | model("DebitedV2", cents=(Decimal, ...)), "Debited", {"cents": "0.5"}, "DebitedV2"),
         (model("Debited", DebitedV2) | model("DebitedV1", Entry), "Debited", CENTS, "DebitedV1"),
@@ -438,6 +472,22 @@ def test_the_event_type_chooses_from_a_union_unless_the_payload_does(annotation,
     assert (result.dead_lettered, seen) == ((None, [expected]) if expected else ("InvalidPayload", []))
 
 
+@pytest.mark.parametrize(
+    "names, version, expected",
+    [
+        ("Debited DebitedV2", 2, "DebitedV2"),
+        ("DebitedV2 Debited", 1, "Debited"),
+        ("Credited DebitedV1 Debited", 2, "Debited"),
+        ("DebitedV1 DebitedV2", 3, None),
+        ("Credited Debited Debited", 1, None),
+    ],
+)
+def test_the_version_chooses_between_versions_with_the_same_fields(names, version, expected):
+    union = reduce(or_, (model(name, Entry) for name in names.split()))
+    error = handled(union, "Debited", CENTS, event_version=version).error
+    assert (error and type(error), seen) == ((None, [expected]) if expected else (InvalidSetting, []))
+
+
 def test_a_validator_around_a_union_also_gets_the_member_that_the_event_type_names():
     handled(Annotated[Posted, AfterValidator(lambda entry: seen.append(type(entry)) or entry)], "Debited", CENTS)
     assert seen[-2:] == [Debited, "Debited"]
@@ -445,7 +495,15 @@ def test_a_validator_around_a_union_also_gets_the_member_that_the_event_type_nam
 
 @pytest.mark.parametrize(
     "annotation, payload",
-    [(Posted, CENTS), (Lent | Owed, CENTS), (Thread | Topic, {}), (list[Credited | Debited], [CENTS])],
+    [
+        (Posted, CENTS),
+        (Lent | Owed, CENTS),
+        (Thread | Topic, {}),
+        (list[Credited | Debited], [CENTS]),
+        (list[Posted | Order], [{"id": "o-1"}, CENTS]),
+        (tuple[Posted, ...], [CENTS]),
+        (Sequence[Posted], [CENTS]),
+    ],
 )
 def test_a_union_is_refused_if_nothing_tells_its_members_apart(annotation, payload):
     error = handled(annotation, "entry.debited", payload).error
