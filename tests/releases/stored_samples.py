@@ -6,6 +6,7 @@ Never edit or record again the samples of a release.
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import uuid
@@ -33,7 +34,11 @@ from tests.support.stored_data import EVENT_TYPE, TENANT, Pipeline, Rejected, de
 LINES = [{"sku": f"item-{number}", "quantity": number, "status": "confirmed"} for number in range(16)]
 """About 1 kB of JSON, which the inbox compresses to save a write unit."""
 
+NAME = "JOSÉ\u2019S"
+"""Its bytes in windows-1252 are also valid UTF-8, for other characters."""
+
 WITHOUT_DLQ = {"dlq_url": ""}
+CLOUD_EVENTS = {"foreign": json.dumps({"tenant_id": TENANT})}
 ONCE_PER = {"uploads": "upload", "names": "name", "contents": "content", "adopted": "name"}
 UP, DOWN, REMOVED = (f"https://{name}.example.com/hook" for name in ("up", "down", "removed"))
 
@@ -204,6 +209,20 @@ def kept_messages(pipeline):
     pipeline.consume()
 
 
+def labeled_event(name, **data):
+    """The body of a CloudEvent whose text is labeled as windows-1252."""
+    header = {"specversion": "1.0", "id": name, "source": "erp", "type": EVENT_TYPE}
+    return json.dumps({**header, "datacontenttype": "text/plain; charset=windows-1252", **data})
+
+
+def inline_text(pipeline):
+    """Completed rows of the same text, sent as a string and as bytes (``fromBytes``)."""
+    encoded = base64.b64encode(NAME.encode("cp1252")).decode()
+    for body in (labeled_event("string", data=NAME), labeled_event("bytes", data_base64=encoded)):
+        pipeline.aws.sqs.send_message(QueueUrl=pipeline.queue_url, MessageBody=body)
+    pipeline.consume(**CLOUD_EVENTS)
+
+
 def fifo_copies(pipeline):
     """The copies that a consumer without a DLQ keeps: of a skipped event, a blocking one, and an invalid message."""
     pipeline.publish(event("skipped", group="a"))
@@ -319,6 +338,7 @@ SCENARIOS = (
     upload_quotas,
     compressed_payloads,
     kept_messages,
+    inline_text,
     fifo_copies,
     fifo_withdrawn,
     marker_rows,
@@ -339,6 +359,7 @@ SQL_SCENARIOS = (
     fifo_delayed,
     compressed_payloads,
     kept_messages,
+    inline_text,
     fifo_copies,
     fifo_withdrawn,
     marker_rows,

@@ -4,6 +4,7 @@ A step is a statement about a `Pipeline`. Each version runs it with its own copy
 `test_resumed_loads.py` does the same for loads.
 """
 
+import base64
 import json
 import time
 
@@ -11,13 +12,16 @@ import pytest
 
 from claim_check_ops.shell.text import iso
 from tests.releases.released_code import NEWEST, files_of
+from tests.releases.stored_samples import CLOUD_EVENTS, labeled_event
 from tests.support.stored_data import Pipeline
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.usefixtures("short_dlq_polls")]
 
 PRELUDE = """
-import json
+import json, os, threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from unittest.mock import patch
 from typer.testing import CliRunner
 from claim_check import AlreadyStaged
 from claim_check_ops.cli import app
@@ -35,6 +39,23 @@ def command(line):
     result = CliRunner().invoke(app, line.split(), env=pipeline.variables(handler="orders:handle"))
     assert result.exit_code == 0, result.output
     return result.stdout
+
+def note_content(message, _tx):
+    pipeline.handled.append([message.read().hex(), sorted(message.attributes)])
+
+def rerun(before, **changed):  # the command waits for a consumer to handle its first message
+    def consume():
+        while not has_ended.wait(0.1):
+            pipeline.handle(note_content, **changed)
+
+    has_ended = threading.Event()
+    with patch.dict(os.environ, pipeline.variables(handler="orders:handle", **changed)), ThreadPoolExecutor(1) as pool:
+        consumer = pool.submit(consume)
+        try:
+            pipeline.command(f"inbox rerun --go --before {before}", **changed)
+        finally:
+            has_ended.set()
+    consumer.result()
 """
 
 IN_THE_RELEASE = f"""
@@ -90,6 +111,22 @@ def test_each_kind_of_message_is_processed_once_and_can_be_rerun(pipeline, versi
     preview = f"inbox rerun --before {iso(time.time())} --json"
     for version in versions:
         version(f"assert json.loads(command({preview!r}))['messages'] == {len(EACH_KIND)}")
+
+
+def test_a_payload_that_arrived_as_bytes_is_rerun_unchanged_and_its_repeat_is_dropped(pipeline, versions):
+    first, second = versions
+    content = "Zoë".encode()
+    body = labeled_event("bytes", data_base64=base64.b64encode(content).decode())
+    pipeline.ahead = -60
+    for version in (first, second):
+        pipeline.aws.sqs.send_message(QueueUrl=pipeline.queue_url, MessageBody=body)
+        version(f"pipeline.handle(note_content, **{CLOUD_EVENTS})")
+    seen = [content.hex(), sorted(json.loads(body).keys() - {"data_base64"})]
+    assert pipeline.handled == [seen]
+
+    pipeline.ahead = 0
+    second(f"rerun({iso(time.time())!r}, **{CLOUD_EVENTS})")
+    assert (pipeline.handled, pipeline.in_flight, pipeline.receive(pipeline.dlq_url)) == ([seen, seen], [], [])
 
 
 def test_a_failed_event_is_retried_and_a_dead_letter_is_redriven(pipeline, versions):
