@@ -114,8 +114,9 @@ def watch(path: Path, file: Path | BinaryIO, content: Section | None, events_by_
             "payload",
             "the generator yielded a file that this process still has open for writing, so it may be incomplete",
             limit="a file that is closed before its event is yielded",
-            fix="close the file before the yield. If it has to stay open, flush whatever writes to it, and yield its "
-            "bytes. For a temporary file, you can also flush it, call seek(0), and yield the open file",
+            fix="close the file before the yield, including any SQLite connection or descriptor from mkstemp. If it "
+            "has to stay open, flush whatever writes to it, and yield its bytes. For a NamedTemporaryFile, pass "
+            "delete_on_close=False, close it, and yield open(file.name, 'rb')",
         )
     is_recent = time.time() - max(status.st_mtime, status.st_ctime) < _RECENT_SECONDS
     hashed_bytes = content.length if is_recent else min(content.length, _START_BYTES)

@@ -174,14 +174,13 @@ def test_the_error_for_a_write_only_file_suggests_passing_its_path(take, tmp_pat
             take(file)
 
 
-@pytest.mark.parametrize("closes", [False, True])
-def test_publish_batch_suggests_an_open_file_in_place_of_a_temporary_files_path(closes):
+def test_publish_batch_suggests_an_open_file_when_a_payload_path_was_deleted():
     def events(payload_of):
         with tempfile.NamedTemporaryFile(delete_on_close=False) as file:
             file.write(CONTENT)
             file.seek(0)
             payload = payload_of(file)
-            if closes and payload is not file:
+            if payload is not file:
                 file.close()
             yield event(payload)
 

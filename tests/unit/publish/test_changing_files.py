@@ -86,20 +86,34 @@ def test_an_old_file_that_is_open_for_appending_is_rejected(producer, path, monk
     assert "open for writing" in str(result.error)
 
 
-@pytest.mark.parametrize("way", ["close", "open file", "bytes"])
-def test_a_file_is_published_whole_after_each_advised_change(producer, path, way):
+@pytest.mark.parametrize("closes", [False, True])
+def test_a_file_is_published_whole_after_each_advised_change(producer, path, closes):
     def events():
-        with path.open("w+b") as file:
+        with path.open("wb") as file:
             file.write(b"[1]")
-            if way == "close":
+            if closes:
                 file.close()
                 yield event_of(path)
             else:
                 file.flush()
-                file.seek(0)
-                yield event_of(file if way == "open file" else path.read_bytes())
+                yield event_of(path.read_bytes())
 
     assert [result.payload.body for result in producer.publish_batch(events())] == ["[1]"]
+
+
+@pytest.mark.parametrize("mode, content", [("w", "[1]"), ("wb", b"[1]"), ("w+b", b"[1]")])
+def test_a_temporary_file_in_any_mode_is_published_as_advised(producer, mode, content):
+    def events(*, closes):
+        with tempfile.NamedTemporaryFile(mode, delete_on_close=False) as file:
+            file.write(content)
+            if closes:
+                file.close()
+            with open(file.name, "rb") as reader:  # noqa: PTH123 - as the error spells it
+                yield event_of(reader)
+
+    (failed,) = results_of(producer, events(closes=False))
+    assert "pass delete_on_close=False, close it, and yield open(file.name, 'rb')" in str(failed.error)
+    assert [result.payload.body for result in producer.publish_batch(events(closes=True))] == ["[1]"]
 
 
 def test_a_retry_of_unclosed_files_gives_no_event_the_content_of_another(producer, path, tmp_path):
