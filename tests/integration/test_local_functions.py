@@ -70,9 +70,25 @@ def test_the_functions_pythonbreakpoint_applies(embedded_aws, hook, result):
     assert invoke(embedded_aws, function) == [result]
 
 
+@pytest.mark.parametrize(
+    "statement, kind, logged",
+    [
+        ("import missing", "Runtime.ImportModuleError", "ModuleNotFoundError: No module named 'missing'"),
+        ("{}['TABLE']", "KeyError", 'index.py", line 2'),
+        ("def handle(", "Runtime.UserCodeSyntaxError", "SyntaxError"),
+        ("pass", "Runtime.HandlerNotFound", "no attribute 'handle'"),
+        ("print('leaving'); os._exit(1)", "Runtime.ExitError", "leaving"),
+    ],
+)
+def test_a_failed_start_is_reported_and_logged(embedded_aws, statement, kind, logged):
+    function = create_from(embedded_aws, f"import os\n{statement}", {})
+    assert invoke(embedded_aws, function)["errorType"] == kind
+    wait_until(lambda: logged in "\n".join(embedded_aws.lambda_logs(function)), what="the log")
+
+
 def test_a_batch_can_have_more_than_ten_messages(embedded_aws):
     function = create(embedded_aws, "print('batch of', len(event['Records']))")
-    url = embedded_aws.sqs.create_queue(QueueName=function)["QueueUrl"]
+    url = embedded_aws.sqs.create_queue(QueueName=function, Attributes={"VisibilityTimeout": "60"})["QueueUrl"]
     for number in range(37):
         embedded_aws.sqs.send_message(QueueUrl=url, MessageBody=str(number))
     arn = embedded_aws.sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
@@ -85,6 +101,34 @@ def test_a_batch_can_have_more_than_ten_messages(embedded_aws):
 
     wait_until(lambda: sum(sizes()) == 37, what="all messages")
     assert sizes() == [12, 25]
+
+
+# --- Variables --------------------------------------------------------------------------------------------------------
+# A function can't find the real account's credentials, in the user's files or in an instance's metadata.
+
+
+@pytest.fixture(scope="module")
+def variables_of_a_function(embedded_aws):
+    return invoke(embedded_aws, create(embedded_aws, "import os; return dict(os.environ)"))
+
+
+@pytest.mark.parametrize(
+    "name, value",
+    [
+        ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("NO_PROXY", "127.0.0.1"),
+        ("AWS_EXECUTION_ENV", "AWS_Lambda_python3.15"),
+        ("CLAIM_CHECK_TRACEBACKS", "true"),
+        ("CLAIM_CHECK_INGEST_TRACEBACKS", "true"),
+        ("_HANDLER", "index.handle"),
+    ],
+)
+def test_a_function_has_the_variable(variables_of_a_function, name, value):
+    assert variables_of_a_function.get(name) == value
+
+
+def test_a_functions_home_is_not_the_users(embedded_aws, variables_of_a_function):
+    assert variables_of_a_function.get("HOME") == str(embedded_aws.folder)
 
 
 # --- macOS ------------------------------------------------------------------------------------------------------------

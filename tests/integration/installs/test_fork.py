@@ -11,7 +11,7 @@ import tomllib
 import pytest
 
 from claim_check_cdk.packaging.uv import find_uv
-from claim_check_ops.shell.aws import event_source_mappings, listed
+from claim_check_ops.shell.aws import listed
 from demo.waiting import wait_until
 from tests.support.cloudformation import deploy_assembly
 from tests.support.pages import EXAMPLES, ROOT
@@ -79,15 +79,13 @@ def test_the_example_consumer_dead_letters_a_failing_message_but_not_its_neighbo
     queue = stack.outputs["QueueUrl"]
     dlq = stack.physical_id("OrdersDeadLetterQueue", resource_type="AWS::SQS::Queue")
     function = stack.physical_id("Worker", resource_type="AWS::Lambda::Function")
-    (mapping,) = (one["UUID"] for one in event_source_mappings(aws.lambda_) if function in one["FunctionArn"])
 
     aws.sqs.set_queue_attributes(QueueUrl=queue, Attributes={"VisibilityTimeout": "1"})
     # Both messages must arrive in one batch, which must be finished before they're received again.
-    aws.lambda_.put_function_concurrency(FunctionName=function, ReservedConcurrentExecutions=1)
-    aws.lambda_.update_event_source_mapping(UUID=mapping, Enabled=False)
+    aws.lambda_.put_function_concurrency(FunctionName=function, ReservedConcurrentExecutions=0)
     for body in ("not JSON", '{"id": "order-7"}'):
         aws.sqs.send_message(QueueUrl=queue, MessageBody=body)
-    aws.lambda_.update_event_source_mapping(UUID=mapping, Enabled=True)
+    aws.lambda_.put_function_concurrency(FunctionName=function, ReservedConcurrentExecutions=1)
     settle(aws, queue)
 
     def logged(text):

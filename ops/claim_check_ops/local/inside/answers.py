@@ -2,17 +2,12 @@
 
 # ruff: noqa: SLF001 - MiniStack has neither types nor hooks, and its version is pinned
 
-import gzip
 import inspect
 import json
 import re
 from collections.abc import Callable
 from contextvars import ContextVar
-from functools import cache
 from http import HTTPStatus
-from importlib.util import find_spec
-from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, Final, TypeAlias
 
 _LOCAL_ORIGIN: Final = re.compile(
@@ -123,24 +118,6 @@ def match_policies_as_aws(evaluator: Any) -> None:
     evaluator._action_matches, evaluator._resource_matches = match_action, match_resource
 
 
-def use_role_as_principal(evaluator: Any, iam: Any) -> None:
-    """Set ``aws:PrincipalArn`` to the caller's role, as AWS does.
-
-    Unpatched, MiniStack sets it to the role's session.
-    """
-    resolve = evaluator._resolve_condition_key
-
-    def resolve_to_role(key: str, context: Any) -> Any:
-        if key.lower() == "aws:principalarn" and ":assumed-role/" in context.principal_arn:
-            # A session's ARN lacks the role's path, so look the role up.
-            name = evaluator._role_name_from_assumed_arn(context.principal_arn)
-            if role := iam._roles.get_scoped(evaluator._account_from_arn(context.principal_arn), None, name):
-                return role["Arn"]
-        return resolve(key, context)
-
-    evaluator._resolve_condition_key = resolve_to_role
-
-
 CALL_COUNTS: Final = "CallCounts"
 
 _Answer: TypeAlias = dict[str, Any]
@@ -186,43 +163,3 @@ def _counting(sqs: Any, handle: Any, count: Callable[[_Answer], dict[str, int]])
         return answer
 
     return handle_and_count
-
-
-_KEY: Final = b'"metadata":'
-_START_BYTES: Final = 4096
-
-
-def metadata_of(service: str) -> dict[str, Any] | None:
-    """Return the ``metadata`` object of a service's newest botocore model, or None if it isn't found.
-
-    The object names the service's protocol, among other things. It comes near the top of ``service-2.json.gz``, so only
-    the start of that file is read.
-    """
-    botocore = find_spec("botocore")
-    if botocore is None or botocore.origin is None:
-        return None
-    descriptions = sorted((Path(botocore.origin).parent / "data" / service).glob("*/service-2.json.gz"))
-    if not descriptions:
-        return None
-    with gzip.open(descriptions[-1]) as description:
-        _, _, rest = description.read(_START_BYTES).partition(_KEY)
-    try:
-        metadata: dict[str, Any] = json.JSONDecoder().raw_decode(rest.decode(errors="replace").lstrip())[0]
-    except ValueError:
-        return None
-    return metadata
-
-
-def read_only_protocols(responses: Any) -> None:
-    """Let MiniStack look up a service's protocol without importing botocore and parsing the whole service model.
-
-    MiniStack needs the protocol to set each response's content type. Loading it through botocore takes half a second.
-    """
-    load_model = responses._service_model
-
-    @cache
-    def model_with_metadata(service: str) -> object:
-        metadata = metadata_of(responses._BOTOCORE_NAME.get(service, service))
-        return SimpleNamespace(metadata=metadata) if metadata else load_model(service)
-
-    responses._service_model = model_with_metadata

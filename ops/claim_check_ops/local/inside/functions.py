@@ -2,60 +2,36 @@
 
 # ruff: noqa: SLF001 - MiniStack has neither types nor hooks, and its version is pinned
 
-import json
 import threading
 from typing import Any, Final
 
 _INIT_SECONDS: Final = 10
 """Lambda's time limit for initialization. After that, Lambda retries it under the function's own timeout."""
 
-_RECEIVE_LIMIT: Final = 10
-
-_INIT_FAILED: Final = "Worker init failed: "
-_DIED: Final = "Worker process died"
-
-_DESCRIBE: Final = """
-def describe_error(error, request_id):
-    if not request_id:
-        traceback.print_exc()
-    frames = traceback.format_tb(error.__traceback__)
-    return json.dumps(
-        {"errorMessage": str(error), "errorType": type(error).__name__, "requestId": request_id, "stackTrace": frames}
-    )
-"""
-_ERROR_CHANGES: Final = {
-    '"error": str(e)}': '"error": describe_error(e, "")}',
-    '"error": str(e), ': '"error": describe_error(e, context.aws_request_id), ',
-}
+_PASSED_ON: Final = (
+    "AWS_EC2_METADATA_DISABLED",
+    "CLAIM_CHECK_INGEST_TRACEBACKS",
+    "CLAIM_CHECK_TRACEBACKS",
+    "HOME",
+    "LD_LIBRARY_PATH",
+    "NO_PROXY",
+    "PYTHONUNBUFFERED",
+)
 
 
-def report_errors(runtime: Any, service: Any) -> None:
-    """Make MiniStack report the errors of Python functions as Lambda does.
+def pass_on_variables(runtime: Any) -> None:
+    """Give functions some more of the emulator's variables, unless they set their own.
 
-    Unpatched, MiniStack drops an error's type and traceback, logs nothing when a function fails to start, and waits
-    forever if the start hangs.
+    Without them, boto3 would read the user's AWS files, and could ask the machine's metadata service for credentials.
     """
-    _edit_script(runtime, _DESCRIBE, _ERROR_CHANGES)
-    _report_failed_starts(runtime)
-    execute = service._execute_function_warm
-
-    def execute_with_details(*arguments: object) -> dict[str, Any]:
-        result: dict[str, Any] = execute(*arguments)
-        message = result["body"].get("errorMessage", "") if result.get("error") else ""
-        if message.startswith('{"errorMessage"'):
-            result["body"] = json.loads(message)
-        elif message == _DIED:
-            result["body"]["errorType"] = "Runtime.ExitError"
-        return result
-
-    service._execute_function_warm = execute_with_details
+    runtime._HOST_PROCESS_ENV += _PASSED_ON
 
 
-class _StartFailed(RuntimeError):
-    """A function failed to start. The message becomes the invocation's error."""
-
-
-def _report_failed_starts(runtime: Any) -> None:
+def report_failed_starts(runtime: Any) -> None:
+    """Log why a function failed to start, and end a start that hangs, as Lambda does."""
+    handling = "    except Exception as e:\n        if isinstance(e, _MsFault):\n"
+    printing = "        traceback.print_exception(e.__context__ if isinstance(e, _MsFault) else e)\n"
+    _edit_script(runtime, "", {handling: handling.replace("\n", "\n" + printing, 1)})
     spawn = runtime.Worker._spawn
     invoke = runtime.Worker.invoke
 
@@ -71,13 +47,10 @@ def _report_failed_starts(runtime: Any) -> None:
         timer.start()
         try:
             spawn(worker)
-        except RuntimeError as error:
+        except runtime.RuntimeExitError as error:
             if late.is_set():
-                raise _StartFailed(f"Task timed out after {timeout}.00 seconds") from error
-            if str(error).startswith(_INIT_FAILED):
-                raise _StartFailed(str(error).removeprefix(_INIT_FAILED)) from error
-            if str(error).startswith("Worker process exited"):
-                raise _StartFailed(_DIED) from error
+                message = f"Task timed out after {timeout}.00 seconds"
+                raise runtime.ProvidedRuntimeError(message, "Sandbox.Timedout") from error
             raise
         finally:
             timer.cancel()
@@ -85,17 +58,16 @@ def _report_failed_starts(runtime: Any) -> None:
     def invoke_or_report(worker: Any, *arguments: object, **options: object) -> Any:
         try:
             return invoke(worker, *arguments, **options)
-        except _StartFailed as error:
-            log = worker._drain_stderr_bounded()
+        except runtime.ProvidedRuntimeError as error:
+            log = getattr(error.__cause__, "log", "") or worker._drain_stderr_bounded()
             worker.kill()
-            has_traceback = str(error).startswith("{")
-            return {"status": "error", "error": str(error), "log": log, "trace": "" if has_traceback else str(error)}
+            return {"error": str(error), "error_type": error.error_type, "payload": error.payload, "log": log}
 
     runtime.Worker._spawn = spawn_in_time
     runtime.Worker.invoke = invoke_or_report
 
 
-# With empty input, pdb raises an error that has no message, or on Python 3.14, exits.
+# With empty input, pdb would exit without an explanation.
 _PREPARE: Final = """
 import os, sys
 
@@ -112,23 +84,19 @@ reject_breakpoint.__code__ = reject_breakpoint.__code__.replace(co_filename="<em
 sys.breakpointhook = reject_breakpoint
 if __name__ == "__main__":
     invocations = os.fdopen(os.dup(0))
-    responses = os.fdopen(os.dup(1), "w")
     with open(os.devnull) as empty:
         os.dup2(empty.fileno(), 0)
-    os.dup2(2, 1)
 """
 _STREAM_CHANGES: Final = {
     "sys.stdin.readline()": "invocations.readline()",
-    "_real_stdout = sys.stdout": "_real_stdout = responses",
     "\nrun()\n": '\nif __name__ == "__main__":\n    run()\n',  # multiprocessing imports the script in its processes
 }
 
 
-def separate_streams(runtime: Any) -> None:
-    """Keep Python functions and their subprocesses away from the pipes that carry invocations and responses.
+def empty_standard_input(runtime: Any) -> None:
+    """Keep Python functions and their subprocesses away from the pipe that carries invocations.
 
-    Unpatched, those pipes are standard input and output. Code that reads its input, as a debugger does, waits until the
-    function times out, and a subprocess's output is mixed into the response instead of the log.
+    Unpatched, that pipe is standard input, so code that reads it, as a debugger does, waits until the timeout.
     """
     _edit_script(runtime, _PREPARE, _STREAM_CHANGES)
 
@@ -143,24 +111,10 @@ def _edit_script(runtime: Any, start: str, changes: dict[str, str]) -> None:
     """Edit the script that runs each function."""
     script = runtime._PYTHON_WORKER_SCRIPT
     for old, new in changes.items():
+        if old not in script:
+            raise LookupError(f"MiniStack's worker script has no {old!r}. Fix: adapt the patch to this version.")
         script = script.replace(old, new)
     runtime._PYTHON_WORKER_SCRIPT = start + script
-
-
-def fill_batches(sqs: Any) -> None:
-    """Make MiniStack deliver up to a mapping's ``BatchSize`` of the waiting messages. Unpatched, it stops at ten."""
-    receive = sqs._receive_messages_for_esm
-
-    def receive_all(queue_url: str, count: int) -> list[Any]:
-        batch: list[Any] = []
-        for start in range(0, count, _RECEIVE_LIMIT):
-            received = receive(queue_url, count - start)
-            batch += received
-            if len(received) < _RECEIVE_LIMIT:
-                break
-        return batch
-
-    sqs._receive_messages_for_esm = receive_all
 
 
 _PREFIXES: Final = {"CLAIM_CHECK_INBOX_TABLE": "CLAIM_CHECK_", "CLAIM_CHECK_INGEST_APPLY_PUT": "CLAIM_CHECK_INGEST_"}

@@ -9,12 +9,13 @@ from typing import Any, Final, TypeAlias
 
 
 def stub_traffic_shifting(provisioners: Any) -> None:
-    """Stub out the resources that shift an alias's traffic or scale it, so that apps with them deploy."""
-    shifting = [f"AWS::CodeDeploy::{kind}" for kind in ("Application", "DeploymentConfig", "DeploymentGroup")]
+    """Stub out the resources that shift an alias's traffic or scale it, so that apps with them deploy.
+
+    Unpatched, MiniStack has no custom deployment configurations, and rejects scaling for anything but ECS.
+    """
     scaling = [f"AWS::ApplicationAutoScaling::{kind}" for kind in ("ScalableTarget", "ScalingPolicy")]
-    for kind in (*shifting, *scaling):
-        stub = {"create": lambda name, *_: (name, {}), "delete": lambda *_: None}
-        provisioners._RESOURCE_HANDLERS.setdefault(kind, stub)
+    for kind in ("AWS::CodeDeploy::DeploymentConfig", *scaling):
+        provisioners._RESOURCE_HANDLERS[kind] = {"create": lambda name, *_: (name, {}), "delete": lambda *_: None}
 
 
 _Provision: TypeAlias = Callable[..., tuple[str, dict[str, object]]]
@@ -46,22 +47,9 @@ def stub_networks(provisioners: Any, ec2: Any) -> None:
 def delete_only_empty_buckets(provisioners: Any, s3: Any) -> None:
     """Delete buckets as AWS does: only when empty, with ``auto_delete_objects`` emptying tagged ones first.
 
-    Unpatched, MiniStack ignores a bucket's tags, and deletes it along with its objects. It also can't run the CDK's
-    auto-delete function, because its Node.js has no S3 client, so the deployment would wait an hour for a response.
+    Unpatched, MiniStack deletes a bucket along with its objects. It also can't run the CDK's auto-delete function,
+    because its Node.js has no S3 client, so the deployment would wait an hour for a response.
     """
-
-    def tag(bucket: str, properties: dict[str, Any]) -> None:
-        s3._bucket_tags[bucket] = {tag["Key"]: tag["Value"] for tag in properties.get("Tags", [])}
-
-    def create(logical_id: str, properties: dict[str, Any], stack: object) -> tuple[str, object]:
-        bucket, attributes = provisioners._s3_create(logical_id, properties, stack)
-        tag(bucket, properties)
-        return bucket, attributes
-
-    def update(bucket: str, old_properties: object, properties: dict[str, Any], stack: object) -> tuple[str, object]:
-        bucket, attributes = provisioners._s3_update(bucket, old_properties, properties, stack)
-        tag(bucket, properties)
-        return bucket, attributes
 
     def delete(bucket: str, _: object) -> None:
         status, *_ = s3._delete_bucket(bucket)
@@ -77,7 +65,7 @@ def delete_only_empty_buckets(provisioners: Any, s3: Any) -> None:
                 del s3._object_versions[owner, key]
 
     handlers = provisioners._RESOURCE_HANDLERS
-    handlers["AWS::S3::Bucket"].update(create=create, update=update, delete=delete)
+    handlers["AWS::S3::Bucket"]["delete"] = delete
     handlers["Custom::S3AutoDeleteObjects"] = {
         "create": lambda _, properties, _stack: (properties["BucketName"], {}),
         "delete": empty,
@@ -89,27 +77,20 @@ _Resource: TypeAlias = tuple[str, object]
 
 
 def update_mappings(provisioners: Any, service: Any) -> None:
-    """Honor an event source mapping's ``Enabled`` property, and its move to or from an alias.
+    """Honor the removal of an event source mapping's ``Enabled`` property, and its move to or from an alias.
 
-    Unpatched, MiniStack reports disabled mappings as enabled, and keeps invoking the version that a mapping started
-    with.
+    Unpatched, MiniStack leaves the mapping disabled, and keeps invoking the version that it started with.
     """
 
-    def set_polling(mapping: _Resource, properties: dict[str, Any]) -> _Resource:
-        enabled = properties.get("Enabled", True) not in (False, "false")
-        service._esms[mapping[0]].update(Enabled=enabled, State="Enabled" if enabled else "Disabled")
-        return mapping
-
-    def create(logical_id: str, properties: dict[str, Any], stack: object) -> _Resource:
-        return set_polling(provisioners._lambda_esm_create(logical_id, properties, stack), properties)
-
     def update(uuid: str, old_properties: dict[str, Any], properties: dict[str, Any], stack: object) -> _Resource:
+        if "Enabled" in old_properties:
+            properties = {"Enabled": True} | properties
         updated: _Resource = provisioners._lambda_esm_update(uuid, old_properties, properties, stack)
         _, qualifier = service._resolve_name_and_qualifier(properties["FunctionName"])
         service._esms[updated[0]]["Qualifier"] = qualifier
-        return set_polling(updated, properties) if "Enabled" in {**old_properties, **properties} else updated
+        return updated
 
-    provisioners._RESOURCE_HANDLERS["AWS::Lambda::EventSourceMapping"].update(create=create, update=update)
+    provisioners._RESOURCE_HANDLERS["AWS::Lambda::EventSourceMapping"]["update"] = update
 
 
 def keep_fifo_topics(provisioners: Any, sns: Any, sqs: Any) -> None:
@@ -158,24 +139,14 @@ def accept_math_alarms(provisioners: Any) -> None:
     provisioners._cw_metric_alarm_record = record_without_math
 
 
-def update_nested_stacks(cloudformation: Any) -> None:
-    """Make MiniStack update a nested stack in place.
+def keep_names_in_nested_stacks(provisioners: Any) -> None:
+    """Keep the random seed of a bucket's name out of the names of a nested stack's later resources.
 
-    Unpatched, it forgets the attributes of unchanged resources, so references to them fail. The random seed of a
-    bucket's name also leaks into the names of later resources. Their first update expects another name, and replaces
-    them.
+    Unpatched, their first update expects another name, and replaces them.
     """
-    provisioners = cloudformation.provisioners  # the code for top-level stacks has already imported the originals
-    create = provisioners._provision_resource
-    update = provisioners._update_resource
+    create = provisioners._provision_resource  # the code for top-level stacks has already imported the original
 
     def create_without_leaking_seed(*arguments: object) -> object:
         return copy_context().run(create, *arguments)
 
-    def update_with_attributes(*arguments: object) -> object:
-        *_, stack, logical_id = arguments
-        resource = cloudformation._stacks[stack]["_resources"][logical_id]
-        return update(*arguments, old_attrs=resource["Attributes"])
-
     provisioners._provision_resource = create_without_leaking_seed
-    provisioners._update_resource = update_with_attributes

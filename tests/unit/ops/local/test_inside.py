@@ -4,11 +4,10 @@ from fnmatch import fnmatch
 from types import SimpleNamespace
 
 import pytest
-from botocore.loaders import Loader
 
 from claim_check.settings import ConsumerSettings, IngestSettings
-from claim_check_ops.local.inside.answers import match_policies_as_aws, read_only_protocols
-from claim_check_ops.local.inside.functions import take_one_message
+from claim_check_ops.local.inside.answers import match_policies_as_aws
+from claim_check_ops.local.inside.functions import name_the_handler, take_one_message
 
 # --- Concurrent invocations -------------------------------------------------------------------------------------------
 
@@ -77,22 +76,9 @@ def test_a_secrets_name_stands_for_its_arn(evaluator, arn, expected):
     assert evaluator._resource_matches(arn, ["webhooks"], []) is expected
 
 
-# --- Protocols --------------------------------------------------------------------------------------------------------
+# --- Another version of MiniStack -------------------------------------------------------------------------------------
 
 
-@pytest.fixture
-def responses():
-    module = SimpleNamespace(_BOTOCORE_NAME={"monitoring": "cloudwatch"}, _service_model=lambda name: f"all of {name}")
-    read_only_protocols(module)
-    return module
-
-
-@pytest.mark.parametrize(
-    "service,name", [("sqs", "sqs"), ("s3", "s3"), ("lambda", "lambda"), ("monitoring", "cloudwatch")]
-)
-def test_service_metadata_matches_botocore(responses, service, name):
-    assert responses._service_model(service).metadata == Loader().load_service_model(name, "service-2")["metadata"]
-
-
-def test_unknown_service_falls_back_to_the_original_model_loader(responses):
-    assert responses._service_model("sqz") == "all of sqz"
+def test_a_patch_that_no_longer_matches_the_worker_script_raises():
+    with pytest.raises(LookupError, match=r"os\.environ\.update"):
+        name_the_handler(SimpleNamespace(_PYTHON_WORKER_SCRIPT="def run(): pass"))
