@@ -27,13 +27,13 @@ jobs:
     env:
       ACCOUNT: ${{ secrets.AWS_ACCOUNT }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.15"
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: "26"
           package-manager-cache: false
@@ -69,13 +69,13 @@ jobs:
       ACCOUNT: ${{ secrets.AWS_ACCOUNT }}
       RUN: ${{ needs.test-aws.outputs.run }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version: "3.15"
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: "26"
           package-manager-cache: false
