@@ -61,6 +61,7 @@ def key_of(*, tenant: str = TENANT, event_type: str) -> str:
 
 def put_objects_to_read(aws: EmbeddedAws, functions: Mapping[str, Function]) -> None:
     """Put an object at every place that a call below reads, so that root can read it."""
+    places = set()
     for function in functions.values():
         keys = [
             OUTSIDE,
@@ -68,12 +69,12 @@ def put_objects_to_read(aws: EmbeddedAws, functions: Mapping[str, Function]) -> 
             key_of(event_type="Other"),
             key_of(tenant="tenant-2", event_type=function.event_type),
         ]
-        places = [(function.bucket, key) for key in keys]
+        places |= {(function.bucket, key) for key in keys}
         if function.foreign is not None:
             bucket, prefix = function.foreign
-            places += [(bucket, f"{prefix}object"), (bucket, OUTSIDE)]
-        for bucket, key in places:
-            aws.s3.put_object(Bucket=bucket, Key=key, Body=b"")
+            places |= {(bucket, f"{prefix}object"), (bucket, OUTSIDE)}
+    for bucket, key in places:
+        aws.s3.put_object(Bucket=bucket, Key=key, Body=b"", IfNoneMatch="*")
 
 
 @dataclass(frozen=True)
@@ -192,7 +193,7 @@ class Calls:
         return {
             f"get an object of {what}": lambda it: it.s3.get_object(Bucket=bucket, Key=key),
             f"look at an object of {what}": lambda it: it.s3.head_object(Bucket=bucket, Key=key),
-            f"put an object of {what}": lambda it: it.s3.put_object(Bucket=bucket, Key=fresh, Body=b""),
+            f"put an object of {what}": lambda it: it.s3.put_object(Bucket=bucket, Key=fresh, Body=b"", IfNoneMatch="*"),
             f"delete an object of {what}": lambda it: it.s3.delete_object(Bucket=bucket, Key=fresh),
             f"tag an object of {what}": lambda it: it.s3.put_object_tagging(
                 Bucket=bucket, Key=key, Tagging={"TagSet": []}

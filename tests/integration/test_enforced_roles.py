@@ -328,6 +328,12 @@ def test_function_is_denied_actions_outside_its_grants(
     assert [name for name, call in denied.items() if name in of_root and is_denied(call, root)] == []
 
 
+def test_not_even_root_can_overwrite_a_payload(functions: dict[str, Function], root: Caller) -> None:
+    producer = functions["Documents: Producer"]
+    key = key_of(event_type=producer.event_type)
+    assert is_denied(lambda it: it.s3.put_object(Bucket=producer.bucket, Key=key, Body=b"other"), root)
+
+
 # --- Tenants that are isolated --------------------------------------------------------------------------------------
 
 ISOLATED: Final = "Narrow: IsolatedConsumer"
