@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
 FANFERRO_VERSION: Final = "0.5.0"
-AIOBOTOCORE_VERSION: Final = "3.10.0"
+AIOBOTOCORE_VERSION: Final = "4.0.0"
 MESSAGES: Final = 200
 MESSAGES_ON_THREADS: Final = 600
 SLOWDOWN: Final = 4

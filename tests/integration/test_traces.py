@@ -7,10 +7,13 @@ SendMessage. tests/unit/telemetry/test_traces.py covers dead-lettering and redri
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 import time
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from unittest.mock import Mock
 
@@ -31,6 +34,7 @@ from claim_check_examples.documents import UnreadableFile
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment
 from demo.waiting import wait_until
+from tests.support.unlocked_packages import EXCLUDE_NEWER
 
 if TYPE_CHECKING:
     from tests.support.recorded_spans import Spans
@@ -88,9 +92,19 @@ def test_trace_and_correlation_ids_reach_the_consumer_log(documents: Deployment)
     assert "documents.UnreadableFile: payload: line" in logs  # the whole traceback, on the emulator only
 
 
+@pytest.fixture(scope="module")
+def sqs_instrumentation(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """It's installed apart, because it pins an older OpenTelemetry."""
+    folder = tmp_path_factory.mktemp("instrumentation")
+    install = [sys.executable, "-m", "uv", "pip", "install", *EXCLUDE_NEWER, "--python", sys.executable, "--no-deps"]
+    subprocess.run([*install, "--target", folder, "opentelemetry-instrumentation-boto3sqs>=0.66b0"], check=True)
+    return folder
+
+
 @pytest.fixture
-def instrumented(spans: Spans) -> Iterator[Spans]:
+def instrumented(spans: Spans, sqs_instrumentation: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Spans]:
     """What is recorded beside OpenTelemetry's own instrumentation of SQS, which replaces the context of messages."""
+    monkeypatch.syspath_prepend(sqs_instrumentation)
     from opentelemetry.instrumentation.boto3sqs import Boto3SQSInstrumentor
 
     instrumentor = Boto3SQSInstrumentor()

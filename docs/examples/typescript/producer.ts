@@ -2,7 +2,7 @@
  * Publishes events to a claim check pipeline. docs/reference/messages.md specifies what it writes. An event is
  * processed once, even if a Python producer also publishes the same bytes under its ID.
  *
- * It needs Node.js 20 or later, the same environment variables and permissions as a Python producer, and two packages:
+ * It needs Node.js 26 or later, the same environment variables and permissions as a Python producer, and two packages:
  *
  *     npm install @aws-sdk/client-s3 @aws-sdk/client-sqs
  *
