@@ -193,7 +193,9 @@ class Calls:
         return {
             f"get an object of {what}": lambda it: it.s3.get_object(Bucket=bucket, Key=key),
             f"look at an object of {what}": lambda it: it.s3.head_object(Bucket=bucket, Key=key),
-            f"put an object of {what}": lambda it: it.s3.put_object(Bucket=bucket, Key=fresh, Body=b"", IfNoneMatch="*"),
+            f"put an object of {what}": lambda it: it.s3.put_object(
+                Bucket=bucket, Key=fresh, Body=b"", IfNoneMatch="*"
+            ),
             f"delete an object of {what}": lambda it: it.s3.delete_object(Bucket=bucket, Key=fresh),
             f"tag an object of {what}": lambda it: it.s3.put_object_tagging(
                 Bucket=bucket, Key=key, Tagging={"TagSet": []}

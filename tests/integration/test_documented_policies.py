@@ -397,7 +397,7 @@ def test_send_works_with_its_documented_grants(shop, page, operator):
 
 def test_erase_works_with_its_documented_policy(shop, page, operator, deliver_webhook):
     (bucket,) = (name for key, name in shop.resources.items() if re.fullmatch("scansBucket[0-9A-F]{8}", key))
-    shop.aws.s3.put_object(Bucket=bucket, Key=f"{tenant_prefix('gone')}payload", Body=b"of a worker")
+    shop.aws.s3.put_object(Bucket=bucket, Key=f"{tenant_prefix('gone')}payload", Body=b"of a worker", IfNoneMatch="*")
     shop.aws.s3.create_multipart_upload(Bucket=bucket, Key=f"{tenant_prefix('gone')}unfinished")
     shop.publish(order("archived", "cancelled", tenant="gone"))
     shop.settle()
