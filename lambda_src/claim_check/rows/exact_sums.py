@@ -29,6 +29,12 @@ A negative amount can bring a sum back down, so the second limit applies if the 
 An ordinary file pays for about this many rows.
 """
 
+_CLOSER_LOOK: Final = 50
+"""Multiplies the limit for a short file with refunds, and for a last row that's unlike the first ones.
+
+Some limit has to remain, because an ordinary row can stand out too, as the latest order does until it has shipped.
+"""
+
 _FLOAT_ERROR: Final = Decimal("1e-13")
 """A program that adds floats writes 576.3000000000001. This is a share of the total."""
 
@@ -45,8 +51,9 @@ _MINUS: Final = re.compile(r"[-\u2212(]")
 _DIGIT: Final = re.compile(r"\d")
 
 
-def is_exact_sum(cells: list[str], first_rows: Sequence[Record], rows_above: Callable[[], Iterable[Record]]) -> bool:
+def is_exact_sum(record: Record, first_rows: Sequence[Record], rows_above: Callable[[], Iterable[Record]]) -> bool:
     """Return whether a row begins with text, and all its numbers are their columns' sums, too exactly for chance."""
+    cells = record[1]
     label = next(filter(None, cells))
     if not any(map(str.isalpha, label)):
         return False
@@ -55,12 +62,22 @@ def is_exact_sum(cells: list[str], first_rows: Sequence[Record], rows_above: Cal
         telling = next((at for at in columns if any(map(_has_enough_digits, _amounts(cells[at]).values()))), None)
         if telling is None:
             return False
-        has_refunds = _MINUS.search("".join([row[telling] for _, row in first_rows if telling < len(row)]))
-        limit = _MAX_TURNOVER_WITH_REFUNDS if has_refunds else _MAX_TURNOVER
+        limit = _max_turnover(record, telling, first_rows)
         if not _matching_tallies(cells, [telling], rows_above(), limit) or is_value(label):
             return False
         tallies = _matching_tallies(cells, [at for at in columns if _amounts(cells[at])], rows_above())
         return any(tally.terms >= _MIN_TERMS and _has_enough_digits(tally.total) for tally in tallies)
+
+
+def _max_turnover(record: Record, column: int, first_rows: Sequence[Record]) -> int:
+    line, cells = record
+    rows = [row for at, row in first_rows if at < line and len(row) == len(cells)]
+    has_refunds = _MINUS.search("".join([row[column] for row in rows]))
+    limit = _MAX_TURNOVER_WITH_REFUNDS if has_refunds else _MAX_TURNOVER
+    is_in_memory = record in first_rows
+    has_unusual_gap = any(all(row[at] for row in rows) for at, cell in enumerate(cells) if not cell)
+    has_unusual_start = all(is_value(row[0]) for row in rows[:1]) and not is_value(cells[0])
+    return limit * _CLOSER_LOOK if (has_refunds and is_in_memory) or has_unusual_gap or has_unusual_start else limit
 
 
 @dataclass(slots=True)

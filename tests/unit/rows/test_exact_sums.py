@@ -18,6 +18,13 @@ class Sale:
     amount: Decimal
 
 
+@dataclass
+class Checked(Sale):
+    def __post_init__(self):
+        if self.shop == "Razem":
+            raise ValueError
+
+
 AsText = make_dataclass("AsText", [("shop", str), ("amount", str)])
 
 SALES = "shop,amount\na,112\nb,87\nc,140\nd,9\ne,64\nf,164\n"
@@ -87,6 +94,37 @@ def test_a_total_is_found_among_other_odd_rows(content):
 @pytest.mark.parametrize(
     "content",
     [
+        SALES + "g,9000\nh,-9453\nSaldo,123\n",
+        "shop,note,amount\n" + "a,sale,501\n" * 200 + "a,refund,-499\n" * 180 + "Saldo,,10380\n",
+        "shop,amount\n" + "2026-01-31,301\n2026-01-31,-300\n" * 123 + "Saldo,123\n",
+    ],
+    ids=["short file", "empty cell", "label among dates"],
+)
+def test_a_total_is_found_although_refunds_cancel_most_sales(content):
+    assert "looks like a total" in error_of(content, Sale)
+
+
+@pytest.mark.parametrize("below", ["\nExported by Ann,", "Exported by Ann", "Exported by Ann,", "Count,6\n\nThe end,"])
+def test_the_footer_that_is_advised_for_a_later_line_includes_the_total(below):
+    content = f"{SALES}Razem,576\n{below}\n"
+    error = error_of(content, Sale, max_rejects=0)
+    assert "a possible total on line 8" in error
+    assert sum(sale.amount for sale in read(content, Sale, format=formats_in(error)[0])) == 576
+
+
+@pytest.mark.parametrize("repeats", [1, 50], ids=["row by row", "in runs"])
+def test_a_total_below_subtotals_is_left_to_a_validator_since_a_footer_would_make_them_data(repeats):
+    content = SALES + "Subtotal,576\n" + "g,5\ng,2\n" * repeats + f"Razem,{576 + 7 * repeats}\n"
+    error = error_of(content, Sale)
+    assert "with a validator" in error
+    assert formats_in(error) == []
+    rows, rejects = read_with_rejects(content, Checked)
+    assert (sum(sale.amount for sale in rows), len(rejects)) == (576 + 7 * repeats, 2)
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
         "shop,amount\na,10\nb,20\nc,30\n",
         "shop,amount\n" + "a,111\n" * 4 + "b,0\nc,444\n",
         "shop,amount\n" + "a,200.00\n" * 6 + "b,1200.00\n",
@@ -104,12 +142,6 @@ def test_a_row_that_may_match_by_chance_is_data(content):
 
 
 def test_a_total_that_the_model_rejects_is_an_ordinary_reject():
-    @dataclass
-    class Checked(Sale):
-        def __post_init__(self):
-            if self.shop == "Razem":
-                raise ValueError
-
     rows, [reject] = read_with_rejects(SALES + "Razem,576\n", Checked)
     assert (len(rows), reject.line) == (6, 8)
 
