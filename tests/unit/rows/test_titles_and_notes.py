@@ -115,6 +115,7 @@ def test_the_header_of_an_empty_report_is_not_taken_for_a_row(title, header):
         "North depot\nReturns in June\n\n",
         "Orders\nJanuary\n\n",
         "Orders\nJanuary\n",
+        "open orders\nas of today\n",
         "Orders\n",
         "Orders\n\nJanuary\n",
         "Prices in EUR, net\nShop 4, Oslo\n\n",
@@ -148,7 +149,9 @@ def test_an_empty_report_can_say_that_it_has_no_rows(footer_rows):
     [
         "Name\nAnn\n\nBo\n",
         "tags\nred\ngreen|blue\n",
-        "Tags\nred\nred|blue\n",
+        "Tags\nred\ngreen|blue\n",
+        "Tags\nRed\nRed|Blue\n",
+        "Email\nann.lee@example.com\nbo@example.com;cy@example.com\n",
         "Note\nLate\nCalled; no answer\n",
         "Email\nann@example.com\nbo@example.com;cy@example.com\n",
         "Codes\nA-1\nA-2;A-3\n",
