@@ -10,7 +10,6 @@ from __future__ import annotations
 import io
 import os
 import sys
-import zlib
 from collections.abc import Hashable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
@@ -19,11 +18,15 @@ from stat import S_ISREG
 from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
+lazy from isal.isal_zlib import crc32  # several times as fast as zlib's
+
 from claim_check.spec.limits import KIB, MIB
 
 _SAMPLE_BYTES: Final = 64 * KIB
 _WHOLE_FILE_BYTES: Final = 4 * MIB
 """The largest file that is checksummed in full. A larger one is known by its ends and its timestamp, to save time."""
+
+_DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
 
 
 class _Mark(NamedTuple):
@@ -39,7 +42,7 @@ class _Mark(NamedTuple):
 class _SharedFile:
     newest: _Mark | None = None
     had_writer: bool = False
-    """Whether an event saw the file before it was flushed."""
+    """Whether two events saw the same content while this process had the file open for writing."""
 
 
 _SHARED_FILES: Final[WeakValueDictionary[Hashable, _SharedFile]] = WeakValueDictionary()
@@ -57,7 +60,11 @@ class SeenFile:
         self._mark = _mark_of(payload)
         self._shared = _SharedFile()
         if self._mark is not None:
-            self._shared = _SHARED_FILES.setdefault(_identity_of(payload), self._shared)
+            identity = _identity_of(payload)
+            self._shared = _SHARED_FILES.setdefault(identity, self._shared)
+            if self._shared.newest == self._mark and isinstance(identity, Path) and not self._shared.had_writer:
+                with suppress(OSError):  # an open file's name may have been removed
+                    self._shared.had_writer = bool(is_open_for_writing(identity.stat()))
             self._shared.newest = self._mark
 
     def has_changed(self) -> bool:
@@ -82,10 +89,20 @@ class SeenFile:
         return start is not None and start.checksum == then.checksum
 
 
-def note_writer(path: Path) -> None:
-    """Record that a file was still being written when its event was yielded, for a later retry of that event."""
-    if shared := _SHARED_FILES.get(_identity_of(path)):
-        shared.had_writer = True
+def is_open_for_writing(file: os.stat_result) -> bool | None:
+    """Return whether this process has a file open for writing, or None if the system can't tell, as on Windows."""
+    try:
+        import fcntl  # not available on Windows
+
+        descriptors = os.listdir(_DESCRIPTORS)  # noqa: PTH208 - only the names are needed, and there can be thousands
+    except (ImportError, OSError):
+        return None
+    for descriptor in map(int, descriptors):
+        with suppress(OSError):  # it has been closed since
+            is_same_file = os.path.samestat(os.fstat(descriptor), file)
+            if is_same_file and fcntl.fcntl(descriptor, fcntl.F_GETFL) & (os.O_WRONLY | os.O_RDWR):
+                return True
+    return False
 
 
 def file_version(payload: object) -> tuple[int, ...] | None:
@@ -94,7 +111,7 @@ def file_version(payload: object) -> tuple[int, ...] | None:
     with suppress(OSError, ValueError):  # the file is missing or closed
         if type(file) is io.BytesIO:
             content = file.getvalue()  # doesn't copy the bytes
-            return len(content), zlib.crc32(content)
+            return len(content), crc32(content)
         if isinstance(file, Path):
             return _version_of(file.stat())
         if isinstance(file, io.FileIO):
@@ -126,7 +143,7 @@ def _mark_of(payload: object, *, up_to: int = sys.maxsize) -> _Mark | None:
         if file.closed:
             return None
         content = memoryview(file.getvalue())[:up_to]
-        return _Mark(len(content), zlib.crc32(content))
+        return _Mark(len(content), crc32(content))
     version = file_version(file)
     if version is None:
         return None
@@ -138,5 +155,5 @@ def _mark_of(payload: object, *, up_to: int = sys.maxsize) -> _Mark | None:
         if isinstance(opened, io.FileIO) and hasattr(os, "pread"):  # Windows can't read without moving the position
             checksum = 0
             for start in range(0, size, _SAMPLE_BYTES) if is_small else (0, size - _SAMPLE_BYTES):
-                checksum = zlib.crc32(os.pread(opened.fileno(), min(_SAMPLE_BYTES, size - start), start), checksum)
+                checksum = crc32(os.pread(opened.fileno(), min(_SAMPLE_BYTES, size - start), start), checksum)
     return _Mark(size, checksum, None if is_small and checksum is not None else version)

@@ -9,16 +9,14 @@ from __future__ import annotations
 
 import hashlib
 import os
-import sys
 import time
 from collections import Counter
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, Final
 
 from claim_check.errors import InvalidEvent
-from claim_check.messages.file_versions import file_version, note_writer
+from claim_check.messages.file_versions import file_version, is_open_for_writing
 from claim_check.payloads.sections import Section
 from claim_check.spec.limits import KIB
 
@@ -81,7 +79,7 @@ class WatchedFile:
         if sha256 == self.sha256 and content.length == self.length:
             return
         if content.length > self.length:
-            # A writer that `_has_writer` can't see may have added the end of the file. If other events have the same
+            # A writer that `is_open_for_writing` can't see may have added the end of the file. If other events have the same
             # file, there's no telling whose bytes were added.
             is_plausible = self.events_by_file[self.real_path] == 1
         else:
@@ -107,9 +105,8 @@ def watch(path: Path, file: Path | BinaryIO, content: Section | None, events_by_
     if content is None:
         return WatchedFile(file, real_path, events_by_file)
     status = path.stat()
-    has_writer = _has_writer(status)
+    has_writer = is_open_for_writing(status)
     if has_writer:
-        note_writer(path)
         raise InvalidEvent(
             "payload",
             "the generator yielded a file that this process still has open for writing, so it may be incomplete",
@@ -132,22 +129,3 @@ def _hash_of_start(content: Section, length: int) -> str:
     for piece in content.pieces(length):
         digest.update(piece)
     return digest.hexdigest()
-
-
-_DESCRIPTORS: Final = "/proc/self/fd" if sys.platform == "linux" else "/dev/fd"
-
-
-def _has_writer(file: os.stat_result) -> bool | None:
-    """Return whether this process has a file open for writing, or None if the system can't tell, as on Windows."""
-    try:
-        import fcntl  # not available on Windows
-
-        descriptors = os.listdir(_DESCRIPTORS)  # noqa: PTH208 - only the names are needed, and there can be thousands
-    except (ImportError, OSError):
-        return None
-    for descriptor in map(int, descriptors):
-        with suppress(OSError):  # it has been closed since
-            is_same_file = os.path.samestat(os.fstat(descriptor), file)
-            if is_same_file and fcntl.fcntl(descriptor, fcntl.F_GETFL) & (os.O_WRONLY | os.O_RDWR):
-                return True
-    return False

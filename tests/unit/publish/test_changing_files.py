@@ -124,6 +124,28 @@ def test_a_retry_of_unclosed_files_gives_no_event_the_content_of_another(produce
     assert (last.payload.body, own.payload.body) == ("[1]", "[2]")
 
 
+@pytest.mark.parametrize("is_open", [False, True])
+def test_a_list_of_events_that_were_created_before_each_flush_gives_none_the_content_of_another(
+    producer, path, is_open
+):
+    with ExitStack() as readers:
+        events = []
+        for content in (b"[0]", b"[1]"):
+            with path.open("wb") as file:
+                file.write(content)
+                events.append(event_of(readers.enter_context(path.open("rb")) if is_open else path))
+        overwritten, last = results_of(producer, events)
+    assert "overwritten for another event" in str(overwritten.error)
+    assert last.payload.body == "[1]"
+
+
+def test_events_can_share_a_file_that_is_written_after_they_were_created(producer, path):
+    path.touch()
+    events = [event_of(path), event_of(path)]
+    path.write_bytes(b"[1]")
+    assert [result.payload.body for result in producer.publish_batch(events)] == ["[1]", "[1]"]
+
+
 def test_an_unclosed_file_is_published_whole_where_open_files_are_unknown(producer, path, monkeypatch):
     monkeypatch.setitem(sys.modules, "fcntl", None)
     assert [result.payload.body for result in producer.publish_batch(unclosed([path]))] == ["[0]"]
