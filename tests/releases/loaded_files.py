@@ -71,8 +71,9 @@ class Handlers:
 
     def aliased_rows(self, message, tx):
         """Load a model with a ``type`` alias for a number, whose digest has been marked as revised since 0.22."""
+        from typing import TypeAliasType
+
         from pydantic import create_model  # only this load needs them
-        from typing_extensions import TypeAliasType
 
         model = create_model("AliasedOrder", id=str, day=date, amount=TypeAliasType("Money", Decimal))
         self.load(message, tx, message.rows(model))

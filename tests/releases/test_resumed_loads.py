@@ -6,12 +6,12 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from types import SimpleNamespace
+from typing import TypeAliasType
 from unittest.mock import patch
 
 import pydantic
 import pytest
 from typer.testing import CliRunner
-from typing_extensions import TypeAliasType
 
 from claim_check import Event, FileFormat
 from claim_check.aws import wiring

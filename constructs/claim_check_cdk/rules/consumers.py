@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import starmap
 
 from aws_cdk import Stack
 
@@ -31,7 +30,7 @@ def check_worker_is_only_reader(_: Templates, worker: Worker) -> Iterator[Constr
 def check_lookups(_: Templates, reserved: LookupReservation) -> Iterator[ConstructFinding]:
     """Check that no earlier construct has reserved the same resources, through the same exports or SSM parameters."""
     for other, theirs, their_part in reserved.earlier:
-        if all(starmap(is_same_lookup, zip(theirs, reserved.resources, strict=True))) and reserved.overlaps(their_part):
+        if all(map(is_same_lookup, theirs, reserved.resources, strict=True)) and reserved.overlaps(their_part):
             yield ConstructFinding(reserved.finding_id, reserved.user, str(reserved.conflict_with(other)))
 
 

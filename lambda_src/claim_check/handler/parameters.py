@@ -8,7 +8,7 @@ import typing
 from collections.abc import Callable, Sequence
 from enum import Enum
 from inspect import Parameter
-from types import SimpleNamespace, UnionType
+from types import SimpleNamespace
 from typing import Annotated, Any, Final, NamedTuple, NewType, TypeAlias, TypeVar
 
 from claim_check.errors import InvalidSetting
@@ -187,7 +187,7 @@ def _kind_of(annotation: Any, enclosing: tuple[object, ...] = ()) -> _Kind:
     if origin is Annotated:
         return _kind_of(members[0], enclosing)
     kinds = {_kind_of(member, enclosing) for member in members}
-    if members and origin in (typing.Union, UnionType):
+    if members and origin is typing.Union:
         return next(kind for kind in _Kind if kind in kinds)
     if _Kind.PAYLOAD in kinds:  # such as list[Order]
         return _Kind.PAYLOAD

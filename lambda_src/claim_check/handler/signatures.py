@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from operator import itemgetter
 from types import FunctionType, MethodType
 from typing import Any, Final, NamedTuple, TypeAlias
-
-from annotationlib import Format
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.parameters import NAMES_OF_TX, Fit, fit_by_annotations

@@ -79,8 +79,8 @@ class WatchedFile:
         if sha256 == self.sha256 and content.length == self.length:
             return
         if content.length > self.length:
-            # A writer that `is_open_for_writing` can't see may have added the end of the file. If other events have the same
-            # file, there's no telling whose bytes were added.
+            # Another process may have added the end of the file. If other events have the same file, there's no telling
+            # whose bytes were added.
             is_plausible = self.events_by_file[self.real_path] == 1
         else:
             is_plausible = file_version(self.file) == self.version

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import builtins
 import inspect
 import sys
 from collections import deque
@@ -22,7 +21,7 @@ _WAKE_SECONDS: Final = 0.1
 """How often to check the deadline while waiting, because a worker can change it at any time."""
 
 _SCALARS: Final = frozenset({str, bytes, int, float, bool, type(None)})
-_DICTS: Final[tuple[type[Any], ...]] = (dict, getattr(builtins, "frozendict", dict))  # new in Python 3.15
+_DICTS: Final[tuple[type[Any], ...]] = (dict, frozendict)
 _COLLECTIONS: Final = (list, tuple, set, frozenset, deque, KeysView, ValuesView)
 
 _RETURNED_FAILURE: Final = (

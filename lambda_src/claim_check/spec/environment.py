@@ -7,7 +7,6 @@ and everything else is JSON.
 from __future__ import annotations
 
 import json
-import types
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING, asdict, dataclass, fields, is_dataclass
 from functools import cache
@@ -195,4 +194,4 @@ def _number(kind: type, value: Any, allowed: Range, name: str) -> float:
 
 
 def _is_union(kind: Any) -> bool:
-    return get_origin(kind) in {Union, types.UnionType}
+    return get_origin(kind) is Union

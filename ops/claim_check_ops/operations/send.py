@@ -100,7 +100,7 @@ def send_files(
                 results = error.results
         failed = producer.ordered and any(isinstance(result, Unpublished) for result in results)
         first_index += len(batch)
-        yield from map(Sent, batch, map(_with_own_advice, results))
+        yield from map(Sent, batch, map(_with_own_advice, results), strict=False)
 
 
 def _with_own_advice(result: Published | Unpublished) -> Published | Unpublished:

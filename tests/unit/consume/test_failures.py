@@ -268,7 +268,7 @@ def test_the_applications_own_code_still_gets_the_whole_group():
     router.on("Event")(raising_a_group(KeyError(), InvalidPayload()))
 
     def handle(message, tx):
-        try:
+        try:  # noqa: SIM105 - `except*` is the subject
             router(message, tx)
         except* KeyError:
             pass

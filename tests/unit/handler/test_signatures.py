@@ -229,7 +229,7 @@ def test_each_parameter_gets_what_its_annotation_asks_for(source, is_postponed, 
     assert (result.error, seen) == (None, [TYPED[source]])
 
 
-@pytest.mark.parametrize("is_postponed", [True] if sys.version_info < (3, 14) else [True, False])
+@pytest.mark.parametrize("is_postponed", [True, False])
 def test_message_and_transaction_may_be_imported_only_for_type_checkers(is_postponed):
     run(define("def handle(a: Order, b: cc.Message, c: cc.Transaction)", is_postponed=is_postponed), {"id": "o-1"})
     run(define("def handle(a: cc.Message, b: cc.Transaction)", is_postponed=is_postponed))

@@ -1,9 +1,7 @@
 """A message whose handler returns futures isn't completed until their work has run."""
 
 import asyncio
-import builtins
 import io
-import sys
 from concurrent.futures import Executor, Future, ThreadPoolExecutor, as_completed
 
 import pytest
@@ -163,7 +161,6 @@ def test_a_returned_map_is_finished_and_keeps_its_results():
     assert sorted(returned["results"]) == [1, 2]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="buffersize is new in Python 3.14")
 @pytest.mark.parametrize("count, collect, writes", [(20, iter, 0), (5, iter, 0), (4, iter, 4), (20, list, 20)])
 def test_a_returned_map_with_a_buffer_commits_all_of_its_writes_or_none(count, collect, writes):
     def handle(_, tx):
@@ -175,7 +172,6 @@ def test_a_returned_map_with_a_buffer_commits_all_of_its_writes_or_none(count, c
     assert ("list(pool.map(...))" in str(result.error)) == (writes == 0)
 
 
-@pytest.mark.skipif(sys.version_info < (3, 14), reason="buffersize is new in Python 3.14")
 def test_a_returned_map_that_has_read_its_whole_file_may_close_it():
     def handle(_, tx):
         with ThreadPoolExecutor(2) as pool, io.StringIO("one line") as file:
@@ -193,9 +189,8 @@ def test_a_result_may_include_as_completed_of_a_generator():
     assert run(handle).rows("invoices") == [{"id": "a"}]
 
 
-@pytest.mark.skipif(sys.version_info < (3, 15), reason="frozendict is new in Python 3.15")
 def test_writes_made_by_futures_in_a_frozendict_are_committed():
-    assert run(lambda _, tx: builtins.frozendict(job=Late(book, tx))).rows("invoices") == [{"id": "a"}]
+    assert run(lambda _, tx: frozendict(job=Late(book, tx))).rows("invoices") == [{"id": "a"}]
 
 
 def routed_map(message, tx):

@@ -6,13 +6,12 @@ from dataclasses import field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import IntEnum
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, TypeAliasType
 from uuid import UUID, uuid4
 
 import pydantic
 import pytest
 from pydantic import AliasChoices, AliasPath
-from typing_extensions import TypeAliasType
 
 from claim_check import FileFormat, InvalidPayload, InvalidSetting
 from claim_check.testing import run
@@ -23,7 +22,7 @@ from tests.support.rows import error_of, read, read_with_rejects
 
 
 COMMA = FileFormat(decimal=",")
-Money = TypeAliasType("Money", Decimal)
+type Money = Decimal
 
 
 class Part(pydantic.BaseModel):

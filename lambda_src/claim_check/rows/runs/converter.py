@@ -321,7 +321,7 @@ class RunConverter:
             with_sample_clock, clocks, sample_clock = split
             days = self._cell_by_cell(field, read, with_sample_clock, cell_types)
             if days.values[0].timetz() == sample_clock:  # otherwise a stated format gives the digits another meaning
-                values = list(map(datetime.combine, days.values, clocks))
+                values = list(map(datetime.combine, days.values, clocks, strict=False))
                 resolutions = [of_day and f"{value};" for of_day, value in zip(days.resolutions, values, strict=False)]
                 return Column(values, days.clues, resolutions)
         return self._cell_by_cell(field, read, cells, cell_types)

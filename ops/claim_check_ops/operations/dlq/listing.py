@@ -149,7 +149,7 @@ def show_message(dlq: DeadLetterQueue, identity: str, *, reveal: bool) -> tuple[
     named = messages_with_id(dlq, sample, identity)
     check_other_tenants(dlq, [identity], named)
     describe = partial(details, now=dlq.runtime.now(), retention_seconds=dlq.settings.inbox_ttl_seconds, reveal=reveal)
-    deadlines = map(RedrivePlanner(dlq).deadline, named, dlq.inspector.check_payloads(named))
+    deadlines = map(RedrivePlanner(dlq).deadline, named, dlq.inspector.check_payloads(named), strict=True)
     return sample, [describe(message, deadline=deadline) for message, deadline in zip(named, deadlines, strict=True)]
 
 

@@ -311,7 +311,7 @@ class DeadLetterQueue:
                 hidden |= reader.give_back()
                 raise
 
-    def ahead(self, source: Source, windows: Generator[_Window, None, None]) -> Generator[_Window, None, None]:
+    def ahead(self, source: Source, windows: Generator[_Window]) -> Generator[_Window]:
         """Prefetch the next window, unless the source is FIFO: a group yields more only after deletions."""
         return one_ahead(windows) if self.parallel > 1 and not source.ordered else windows
 
@@ -405,13 +405,13 @@ def _without_other_queues(messages: Sequence[DeadLetteredMessage]) -> list[DeadL
     return [message for message in messages if message.origin != "other"]
 
 
-def _windows(source: Source, most: int) -> Generator[Sequence[Delivery], None, None]:
+def _windows(source: Source, most: int) -> Generator[Sequence[Delivery]]:
     while most > 0 and (window := source.take(min(WINDOW, most))):
         most -= len(window)
         yield window
 
 
-def one_ahead(windows: Generator[_Window, None, None]) -> Generator[_Window, None, None]:
+def one_ahead(windows: Generator[_Window]) -> Generator[_Window]:
     """Yield each batch, while a thread reads the next."""
     with ThreadPoolExecutor(1, thread_name_prefix="ahead") as pool:
         coming = pool.submit(next, windows, None)

@@ -158,7 +158,7 @@ class Redrive:
                 self._process(window)
         self._accounts.end_source()
 
-    def _windows(self, source: Source) -> Generator[list[Planned], None, None]:
+    def _windows(self, source: Source) -> Generator[list[Planned]]:
         while deliveries := source.take(WINDOW):
             messages = self._dlq.inspector.read(deliveries, source=source.name)
             window = self._planner.plan(self._accounts.select(messages))

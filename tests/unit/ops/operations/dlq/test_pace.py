@@ -74,7 +74,7 @@ def test_the_stricter_of_the_message_and_byte_limits_applies() -> None:
 def test_the_read_ahead_iterator_yields_every_item_and_then_raises_the_generators_error() -> None:
     made: list[int] = []
 
-    def numbers() -> Generator[int, None, None]:
+    def numbers() -> Generator[int]:
         for number in range(3):
             made.append(number)
             yield number
@@ -89,7 +89,7 @@ def test_the_read_ahead_iterator_yields_every_item_and_then_raises_the_generator
 def test_one_ahead_prefetches_only_one_item() -> None:
     made: list[int] = []
 
-    def numbers() -> Generator[int, None, None]:
+    def numbers() -> Generator[int]:
         for number in range(9):
             made.append(number)
             yield number
