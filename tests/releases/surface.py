@@ -143,7 +143,7 @@ def describe(path: str) -> dict | None:
     """Describe what's at an import path, or return None if nothing is."""
     try:
         value = pkgutil.resolve_name(path)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return None
     except ValueError:  # a Lambda entry point, which reads its settings when it's imported
         return {}
@@ -211,7 +211,7 @@ def _evaluated(annotation, function):
         return annotation
     try:
         return eval(annotation, vars(sys.modules[function.__module__]))  # noqa: S307 - an annotation of our own
-    except (NameError, KeyError):  # imported for type checkers only
+    except NameError, KeyError:  # imported for type checkers only
         return None
 
 

@@ -268,7 +268,7 @@ def test_a_failure_before_the_first_statement_is_no_bad_row(database, monkeypatc
             try:
                 with tx.connection.transaction():
                     insert(tx, number)
-            except (OSError, psycopg.Error):
+            except OSError, psycopg.Error:
                 if blames_the_file:
                     raise PermanentError("a bad row") from None
 

@@ -129,7 +129,7 @@ def test_a_randomly_generated_handler_commits_all_of_its_writes_or_none(database
                 is_plain = random.random() < 0.8
                 try:
                     written += step(tx.connection if is_plain else tx.join(), new)
-                except (psycopg.Error, ValueError):
+                except psycopg.Error, ValueError:
                     continue
             if random.random() < 0.1:
                 raise KeyError

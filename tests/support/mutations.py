@@ -107,7 +107,7 @@ def mutate_body(rng: random.Random, event: Any) -> Any:
     record = rng.choice(event["Records"])
     try:
         document = json.loads(record["body"])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return event
     record["body"] = json.dumps(mutate_tree(rng, document))
     return event
@@ -150,6 +150,6 @@ def envelopes_of(records: list[Any]) -> list[Envelope]:
     for record in records:
         try:
             found.append(decode(record["body"]))
-        except (PermanentError, TypeError, KeyError):
+        except PermanentError, TypeError, KeyError:
             continue
     return found

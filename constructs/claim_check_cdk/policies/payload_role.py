@@ -85,7 +85,7 @@ def _patterns_of(principal: iam.IPrincipal) -> list[str]:
         return _at_any_path("role", _name_pattern(principal))
     try:
         (arn,) = principal.policy_fragment.principal_json["AWS"]
-    except (KeyError, RuntimeError, ValueError):  # It's a policy, or a function that's imported without its role.
+    except KeyError, RuntimeError, ValueError:  # It's a policy, or a function that's imported without its role.
         return []
     kind, _, path_and_name = arn.rpartition(":")[2].partition("/")
     # A request never has the ARN of a group or a session.

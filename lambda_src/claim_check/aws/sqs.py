@@ -118,7 +118,7 @@ def _in_tens(
         for ten in batched(left, SQS_MAX_BATCH_ENTRIES):
             try:
                 answer = call([{"Id": str(index), **entry_of(item)} for index, item in enumerate(ten)])
-            except (ClientError, BotoCoreError):
+            except ClientError, BotoCoreError:
                 answer = {}
             done = {entry["Id"] for entry in answer.get("Successful", [])}
             refused += [item for index, item in enumerate(ten) if str(index) not in done]

@@ -93,7 +93,7 @@ def _read_envelope(document: Any, locations: Sequence[DropLocation]) -> Envelope
 def _time(seconds: float | None) -> datetime | None:
     try:
         return None if seconds is None else datetime.fromtimestamp(seconds, UTC)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         raise InvalidEnvelope("S3 notification: its time is out of range") from None
 
 

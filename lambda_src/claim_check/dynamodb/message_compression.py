@@ -72,7 +72,7 @@ def with_plain_message(item: Mapping[str, Any]) -> Mapping[str, Any]:
     decompressor = zlib.decompressobj(wbits=_RAW_DEFLATE, zdict=DICTIONARY)
     try:
         plain = decompressor.decompress(_from_text(message.removeprefix(_MARK)), KEPT_MESSAGE_BYTES + 1).decode()
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         return item
     return {**item, _MESSAGE: plain} if decompressor.eof else item
 

@@ -297,7 +297,7 @@ def blocking(
             if isinstance(error.obj, Message) and names and hides_model(handler, name):
                 raise InvalidSetting(_HIDDEN_MODEL.format(name, error.name)) from error
             raise
-        except (Exception, SystemExit, KeyboardInterrupt):
+        except Exception, SystemExit, KeyboardInterrupt:
             raise
         except BaseException as error:
             raise _as_exception(error) from error

@@ -98,7 +98,7 @@ def _receiver_of(handler: Callable[..., Any], count: int) -> _Receiver | None:
     while not (is_our_wrapper(handler) and hasattr(handler, FITTED)):
         try:
             signature = signature_of(handler)
-        except (TypeError, ValueError):  # some compiled functions have no signature
+        except TypeError, ValueError:  # some compiled functions have no signature
             return None
         inner = _undecorated(handler)
         if inner is None or not _passes_on(signature, count):

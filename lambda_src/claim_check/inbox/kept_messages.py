@@ -120,7 +120,7 @@ class KeptMessage(NamedTuple):
                 for name, (data_type, value, is_binary) in document["attributes"].items()
             }
             delivery = Delivery(receipt_handle="", attributes=attributes, **{name: document[name] for name in _FIELDS})
-        except (KeyError, TypeError, ValueError, zlib.error):
+        except KeyError, TypeError, ValueError, zlib.error:
             return None
         return MessageCopy(delivery, document.get("decoded"))
 
@@ -136,7 +136,7 @@ class KeptMessage(NamedTuple):
                 attributes = kept_fields({})
             note = {REPLACEMENT: document[REPLACEMENT]} if REPLACEMENT in document else {}
             return dump(to_document(from_document(document, binary=True)) | attributes | note)
-        except (ConsumeError, TypeError, ValueError):
+        except ConsumeError, TypeError, ValueError:
             return ""
 
     def renewed(self, duplicate: Envelope, row: KeptMessage) -> str | None:
@@ -159,7 +159,7 @@ class KeptMessage(NamedTuple):
             new = to_document(replace(kept, payload=payload, published_at=duplicate.published_at or kept.published_at))
             new |= {name: value for name, value in document.items() if name not in _RENEWED}
             message = encode_copy(None, replace(copy.delivery, body=dump(new))) if copy else _shortened(new, row)
-        except (ConsumeError, ValueError, RecursionError):
+        except ConsumeError, ValueError, RecursionError:
             return None
         return None if message == TOO_LARGE else message
 

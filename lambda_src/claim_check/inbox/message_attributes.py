@@ -74,7 +74,7 @@ def _restored(document: Mapping[str, Any]) -> dict[str, Any] | None:
     try:
         binary = {name: binascii.a2b_base64(text) for name, text in document.get(_KEPT_BINARY, {}).items()}
         return {**document[_KEPT], **binary}
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         return None
 
 

@@ -188,7 +188,7 @@ def _guarded(read: Callable[[Mapping[str, Any]], Parsed], record: object) -> Par
 def _document(body: str) -> dict[str, Any]:
     try:
         document = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidNotification("body: not JSON") from None
     if not isinstance(document, dict):
         raise InvalidNotification("body: expected an object")

@@ -197,7 +197,7 @@ class LedgerReconciliation(Reconciliation):
             return False
         try:
             stored = self._objects.head(bucket=self._settings.bucket, key=listed.key)
-        except (AccessDenied, Unavailable):  # one object must not stop the run, and the ingester reports its own errors
+        except AccessDenied, Unavailable:  # one object must not stop the run, and the ingester reports its own errors
             return False
         return stored is not None and stored.is_archived
 

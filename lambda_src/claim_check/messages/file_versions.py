@@ -95,7 +95,7 @@ def is_open_for_writing(file: os.stat_result) -> bool | None:
         import fcntl  # not available on Windows
 
         descriptors = os.listdir(_DESCRIPTORS)  # noqa: PTH208 - only the names are needed, and there can be thousands
-    except (ImportError, OSError):
+    except ImportError, OSError:
         return None
     for descriptor in map(int, descriptors):
         with suppress(OSError):  # it has been closed since

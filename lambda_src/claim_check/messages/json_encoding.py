@@ -35,7 +35,7 @@ def encode_json(document: object) -> bytes:
         if pauses_collection:
             gc.disable()
         return _encoded_quickly(document).encode()
-    except (TypeError, ValueError, RecursionError, UnsupportedValue):
+    except TypeError, ValueError, RecursionError, UnsupportedValue:
         pass  # `json` can't write every kind of key or mapping, or say where a bad value is.
     finally:
         if pauses_collection:

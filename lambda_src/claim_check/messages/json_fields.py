@@ -51,7 +51,7 @@ def dump(document: Any) -> str:
 def parse_json(text: str) -> Any:
     try:
         return json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise InvalidEnvelope("body: not JSON") from None
 
 

@@ -58,7 +58,7 @@ def outbox_item(row: OutboxRow) -> dict[str, Any]:
 def outbox_row(item: Mapping[str, Any]) -> OutboxRow:
     try:
         attributes = {name: _attribute(stored) for name, stored in item.get("attributes", {}).items()}
-    except (AttributeError, KeyError, TypeError):
+    except AttributeError, KeyError, TypeError:
         return tables.from_item(OutboxRow, item, attributes={}, state=UNKNOWN_FORMAT)
     return tables.from_item(OutboxRow, current_outbox_item(item), attributes=attributes)
 

@@ -80,7 +80,7 @@ def value_at(path: list[Any], source: Any) -> object:
     try:
         for step in path:
             source = source[step]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return None
     return source
 

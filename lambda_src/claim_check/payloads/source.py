@@ -163,7 +163,7 @@ def json_text(source: PayloadSource, content_type: str, limit: int, *, is_json: 
         text = source.read().decode()
         if not is_json:
             _JSON.decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return text
 

@@ -267,7 +267,7 @@ class Progress:
             return cls()
         try:
             return cls._of(json.loads(text), scope)
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             return None
 
     @classmethod

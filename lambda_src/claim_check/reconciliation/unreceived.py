@@ -49,7 +49,7 @@ def described(objects: ObjectReader, bucket: str, payload: tuple[ListedObject, K
     listed, parts = payload
     try:
         stored = objects.head(bucket=bucket, key=listed.key, version_id=None)
-    except (AccessDenied, Unavailable):  # the other fields still help to identify it
+    except AccessDenied, Unavailable:  # the other fields still help to identify it
         stored = None
     return UnreceivedPayload(
         key=listed.key,

@@ -90,7 +90,7 @@ def _glibc() -> CDLL | None:
         from ctypes import CDLL  # small payloads never need it
 
         library = CDLL("libc.so.6")
-    except (ImportError, OSError):
+    except ImportError, OSError:
         return None
     if not hasattr(library, "malloc_trim"):  # musl also loads under the name libc.so.6
         return None

@@ -160,7 +160,7 @@ def is_former_reason(value: str | bytes) -> bool:
     """Return whether the value of a `FORMER_REASON_ATTRIBUTE` says why its message was dead-lettered."""
     try:
         reason = json.loads(value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return isinstance(reason, dict) and reason.keys() >= {"errorCode", "sourceQueue", "originalMessageId"}
 

@@ -69,7 +69,7 @@ def _build_one(connection: Connection, name: str, definition: str, ends: float) 
         with _canceled_at(connection, ends):
             for statement in statements:
                 connection.execute(statement.encode())
-    except (psycopg.errors.QueryCanceled, psycopg.errors.LockNotAvailable):
+    except psycopg.errors.QueryCanceled, psycopg.errors.LockNotAvailable:
         raise Unavailable(f"PostgreSQL: the index {name} was not built in time. {_FIX}") from None
 
 

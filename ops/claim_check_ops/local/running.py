@@ -64,7 +64,7 @@ def _running(file: Path) -> dict[str, Any] | None:
         announced: dict[str, Any] = json.loads(file.read_text(encoding="utf-8"))
         port = int(announced["environment"]["AWS_ENDPOINT_URL"].rpartition(":")[2])
         socket.create_connection(("127.0.0.1", port), timeout=1).close()
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return None
     return announced
 

@@ -245,7 +245,7 @@ class CheckpointFile(MemoryCheckpoint):
         self._path = path
         try:
             self.state = path.read_text(encoding="utf-8")
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             self.state = ""
         except (OSError, UnicodeDecodeError) as error:
             raise ReadRefused(f"the checkpoint {path} cannot be read: {type(error).__name__}") from error

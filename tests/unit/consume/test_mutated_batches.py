@@ -114,7 +114,7 @@ def mutated(rng: random.Random, event: Any) -> Any:
     for _ in range(rng.randrange(1, 4)):
         try:
             event = rng.choice(KINDS)(rng, event)
-        except (AttributeError, IndexError, KeyError, TypeError):
+        except AttributeError, IndexError, KeyError, TypeError:
             break
     return event
 

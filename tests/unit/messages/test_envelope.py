@@ -210,7 +210,7 @@ def test_every_document_that_can_be_decoded_matches_the_schema(name: str, value:
     document = with_field(name, value)
     try:
         decode(json.dumps(document))
-    except (InvalidEnvelope, UnsupportedVersion):
+    except InvalidEnvelope, UnsupportedVersion:
         return
     if name != "domainRef" and value is not None:  # there, the decoder is more lenient
         jsonschema.Draft202012Validator(SCHEMA).validate(document)

@@ -42,7 +42,7 @@ def encode(items: list[Any]) -> Encoded:
     """Encode items. Encoding a list gives the same bytes as encoding its parts and concatenating them."""
     try:
         return Encoded(_encoder.encode(items)[1:-1].encode() + b",", len(items))
-    except (TypeError, ValueError, RecursionError, UnsupportedValue):
+    except TypeError, ValueError, RecursionError, UnsupportedValue:
         return _encode_each(items)
 
 
@@ -51,7 +51,7 @@ def _encode_each(items: list[Any]) -> Encoded:
     for count, item in enumerate(items):
         try:
             text += _text_of(item).encode() + b","
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return Encoded(text, count, _unsupported("contains itself, or is too large"))
         except UnsupportedValue as error:
             return Encoded(text, count, _unsupported(error.problem))

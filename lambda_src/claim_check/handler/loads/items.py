@@ -144,7 +144,7 @@ class Batch:
 def _copies_of(items: list[Any]) -> Callable[[], list[Any]]:
     try:
         pickled = pickle.dumps(items, pickle.HIGHEST_PROTOCOL)  # ten times as fast as `deepcopy`
-    except (pickle.PicklingError, AttributeError, TypeError, RecursionError):  # such as instances of a local class
+    except pickle.PicklingError, AttributeError, TypeError, RecursionError:  # such as instances of a local class
         copies = [_copy_of(item) for item in items]
         return lambda: copies
     return lambda: pickle.loads(pickled)  # noqa: S301 - pickled just above
@@ -153,7 +153,7 @@ def _copies_of(items: list[Any]) -> Callable[[], list[Any]]:
 def _copy_of(item: object) -> object:
     try:
         return copy.deepcopy(item)
-    except (TypeError, RecursionError):  # a read-only view such as `MappingProxyType`, or very deep nesting
+    except TypeError, RecursionError:  # a read-only view such as `MappingProxyType`, or very deep nesting
         return item
 
 

@@ -377,7 +377,7 @@ class CatchUp:
             return False
         try:
             stored = self.objects.head(bucket=file.claim.bucket, key=file.claim.key)
-        except (AccessDenied, Unavailable):
+        except AccessDenied, Unavailable:
             return file.is_listed_as_archived
         return stored is not None and stored.is_archived
 

@@ -87,7 +87,7 @@ def delete(dlq: DeadLetterQueue, selection: Selection, note: str, *, dry_run: bo
         sample.messages += expired
         if not dry_run:
             deletion.remove_from_inbox(expired)
-    except (KeyboardInterrupt, ClaimCheckError):
+    except KeyboardInterrupt, ClaimCheckError:
         if deletion.copies.exists():
             dlq.observer.warn(f"Copies of the deleted messages are in {deletion.copies}.")
             dlq.observer.warn("Some selected messages may remain. To see them, repeat the command without --go.")

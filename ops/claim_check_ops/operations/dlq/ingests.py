@@ -76,7 +76,7 @@ class NotificationInspector:
             stored = self._objects.head(bucket=event.bucket, key=event.key.text)
             if event.version_id and not (stored and stored.version_id == event.version_id):
                 stored = self._objects.head(bucket=event.bucket, key=event.key.text, version_id=event.version_id)
-        except (AccessDenied, Unavailable):  # redriving an ingest's messages must work without access to its bucket
+        except AccessDenied, Unavailable:  # redriving an ingest's messages must work without access to its bucket
             return False
         return stored is not None and stored.is_archived and matches_event(ObjectState.of(stored), event)
 

@@ -260,7 +260,7 @@ class DeadLetterQueue:
         try:
             rows = islice(self.inbox.open_rows(self.settings.consumer, state="DEAD_LETTERED"), MAX_ROWS)
             return [row for row in rows if row.is_dead_letter]
-        except (ClaimCheckError, ClientError):
+        except ClaimCheckError, ClientError:
             return []
 
     @cached_property

@@ -73,7 +73,7 @@ def _advice_if_unfinished(dlq: DeadLetterQueue, identity: str, tenant: str | Non
     now = dlq.runtime.now()
     try:
         rows = find(dlq.inbox, identity, consumer=dlq.settings.consumer, tenant=tenant)
-    except (ClaimCheckError, ClientError):  # permission to search the inbox is optional
+    except ClaimCheckError, ClientError:  # permission to search the inbox is optional
         return None
     for row in rows:
         # The message of a stuck row may really have expired.
@@ -153,7 +153,7 @@ def check_other_tenants(
         return
     try:
         rows = list(islice(dlq.inbox.open_rows(dlq.settings.consumer), MAX_ROWS))
-    except (ClaimCheckError, ClientError):  # permission to search the inbox is optional
+    except ClaimCheckError, ClientError:  # permission to search the inbox is optional
         dlq.observer.warn("Warning: The inbox could not be searched for other tenants with this ID.")
         return
     for identity, tenants in in_doubt.items():
@@ -187,7 +187,7 @@ def _doubt(dlq: DeadLetterQueue, identity: str, tenants: set[str], *, unseen: in
         unfinished = dlq.inbox.open_rows(consumer)
         completed = dlq.inbox.completed_rows(consumer, after=0, before=END_OF_TIME)
         rows = list(islice(chain(unfinished, completed), MAX_ROWS + 1))
-    except (ClaimCheckError, ClientError):
+    except ClaimCheckError, ClientError:
         return "another tenant may use this ID too, and the inbox could not be searched"
     if others := _of_other_tenants(rows, identity, tenants):
         return f"several tenants use this ID: {', '.join(sorted(tenants | set(map(tenant_of, others))))}"

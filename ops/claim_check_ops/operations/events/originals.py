@@ -43,5 +43,5 @@ def _original(body: str | None) -> tuple[str, str] | None:
         note = json.loads(body)[REPLACEMENT]
         reference = note.get("payloadRef") or note[ORIGINAL]
         return str(reference["bucket"]), str(reference["key"])
-    except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
+    except AttributeError, KeyError, TypeError, ValueError, RecursionError:
         return None

@@ -327,5 +327,5 @@ def why_outdated(message: DeadLetteredMessage) -> Remark | None:
 def domain_ref_in(body: str | None) -> Mapping[str, str | int] | None:
     try:
         return dict(json.loads(body or "").get("domainRef", {}))
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         return None

@@ -379,7 +379,7 @@ def _count_archived(settings: ConsumerSettings | IngestSettings, region: Region)
     try:
         bucket = region.archive_of(dlq_url)
         return S3DeadLetterArchive(aws.client("s3"), bucket).count(queue_name(dlq_url), MAX_ROWS) if bucket else 0
-    except (ClaimCheckError, ClientError, BotoCoreError):
+    except ClaimCheckError, ClientError, BotoCoreError:
         return None
 
 

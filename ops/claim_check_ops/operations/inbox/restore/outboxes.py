@@ -98,7 +98,7 @@ def has_delayed_events(consumer: ConsumerSettings) -> bool:
     """Return whether an outbox holds delayed events for a consumer, as far as the outboxes can be read."""
     try:
         return any(route.has_delayed_rows() for route in routes_to(consumer))
-    except (DeploymentNotFound, ReadRefused, Unavailable):  # `compare_with_outboxes` reports these where they matter
+    except DeploymentNotFound, ReadRefused, Unavailable:  # `compare_with_outboxes` reports these where they matter
         return False
 
 
