@@ -33,12 +33,9 @@ _NUMBERS: Final = ("spec.limits", "spec.stored_formats")
 _NO_TYPE_CHECKS: Final = '''"""The package checks the types of a construct's arguments here. This copy doesn't."""
 
 from collections.abc import Callable
-from typing import TypeVar
-
-_Class = TypeVar("_Class", bound=type)
 
 
-def checks_arguments(**_: object) -> Callable[[_Class], _Class]:
+def checks_arguments[Class: type](**_: object) -> Callable[[Class], Class]:
     return lambda cls: cls
 '''
 

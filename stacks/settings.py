@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from aws_cdk import Duration, Environment, RemovalPolicy
 from aws_cdk import aws_logs as logs
@@ -19,7 +19,6 @@ from stacks.plain_stack import StackSettings
 ENVIRONMENT_CONTEXT: Final = "claim-check:environment"
 ENVIRONMENTS_CONTEXT: Final = "claim-check:environments"
 
-_T = TypeVar("_T")
 
 _REMOVAL_POLICIES: Final = {"retain": RemovalPolicy.RETAIN, "destroy": RemovalPolicy.DESTROY}
 _LOG_RETENTION: Final = {
@@ -117,7 +116,7 @@ class _Reader:
         value = self._read(key, default)
         return int(value) if isinstance(value, str) and value.isdecimal() else value
 
-    def choice(self, key: str, choices: Mapping[Any, _T]) -> _T | None:
+    def choice[T](self, key: str, choices: Mapping[Any, T]) -> T | None:
         value = self.value(key)
         if type(value) in {int, str} and value in choices:
             return choices[value]

@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from random import SystemRandom
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from claim_check.errors import ConsumeError, DeadlineExceeded, Unavailable, WorkerStopped
 from claim_check.spec.backoff import Backoff
@@ -23,8 +23,6 @@ from claim_check.telemetry import (
 
 published_to: Final[ContextVar[set[str]]] = ContextVar("published_to")
 """The destinations that the running handler has published or staged events to. It's unset outside a handler."""
-
-_Value = TypeVar("_Value")
 
 
 def is_in_log_handler() -> bool:
@@ -62,18 +60,18 @@ class Runtime:
     telemetry: Telemetry = field(default_factory=Silent)
 
 
-class PerProcess(Generic[_Value]):
+class PerProcess[Value]:
     """A value that a forked process must not inherit, such as connections, threads, a lock, or unreported metrics.
 
     See docs/internals/decisions.md#each-process-has-its-own-state.
     """
 
-    def __init__(self, make: Callable[[], _Value]) -> None:
+    def __init__(self, make: Callable[[], Value]) -> None:
         """Call ``make`` now, and again on first use in each forked process."""
         self._make = make
         self._by_process = {os.getpid(): make()}
 
-    def get(self) -> _Value:
+    def get(self) -> Value:
         """Return this process's value. Racing threads may each call ``make``, but they all get the same value."""
         process = os.getpid()
         if process not in self._by_process:
@@ -174,7 +172,6 @@ def blocking_call() -> AbstractContextManager[None]:
 
 # --- Retrying one call to a service ---------------------------------------------------------------------------------
 
-_Answer = TypeVar("_Answer")
 
 DEDUPLICATION_SECONDS: Final = 300
 """SQS forgets a deduplication ID after this long, so a later retry creates a new message."""
@@ -214,9 +211,9 @@ class Retry(Backoff):
             runtime.sleep(pause)
             yield number
 
-    def call(
-        self, function: Callable[[], _Answer], runtime: Runtime, *, also: type[Exception] = Unavailable
-    ) -> _Answer:
+    def call[Answer](
+        self, function: Callable[[], Answer], runtime: Runtime, *, also: type[Exception] = Unavailable
+    ) -> Answer:
         """Call a function, and retry while it raises `Unavailable` or the exception type ``also``.
 
         If no attempt succeeds, the last error is raised.

@@ -2,18 +2,16 @@
 
 import os
 from collections.abc import Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 EVERYTHING: Final = os.environ.get("CLAIM_CHECK_TEST_ALL") == "1"
-
-Case = TypeVar("Case")
 
 
 def effort(everything: int, *, sample: int) -> int:
     return everything if EVERYTHING else sample
 
 
-def sampled(cases: Sequence[Case], *, every: int = 4) -> Sequence[Case]:
+def sampled[Case](cases: Sequence[Case], *, every: int = 4) -> Sequence[Case]:
     """Return all cases, or an evenly spaced sample."""
     return cases if EVERYTHING else cases[::every]
 

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
-from typing import Any, Final, Generic, TypeVar, cast
+from typing import Any, Final, cast
 
 from aws_cdk import Aws, IResource, Stack, Stage
 from aws_cdk import aws_sqs as sqs
@@ -18,15 +18,17 @@ from constructs import Construct, IConstruct
 
 from claim_check_cdk.base.tokens import is_token, tokens_in
 
-_Fact = TypeVar("_Fact")
-cached: Callable[[_Fact], _Fact] = cast("Any", cache)  # Its own type rejects the CDK's interfaces as unhashable.
-
 _OLD_COPY: Final = (
     "This app uses a copy that `make fork` made before 0.22, which would compute retention without the package's "
     "queues. Fix: run `make fork` again, and repeat your edits."
 )
 
 _imports: Final[dict[IResource, ResourceReference]] = {}  # Each property is a round trip to Node.js.
+
+
+def cached[Function: Callable[..., object]](function: Function) -> Function:
+    """Apply `cache`, whose own type rejects the CDK's interfaces as unhashable."""
+    return cast("Function", cache(function))
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -112,20 +114,20 @@ def holder_of(planned: Any) -> object:
     return planned
 
 
-class ResourceFacts(Generic[_Fact]):
+class ResourceFacts[Fact]:
     """Maps each AWS resource to a list of values. Within a stage, all references to one resource share its list."""
 
-    def __init__(self, facts: list[tuple[IResource, _Fact]]) -> None:
+    def __init__(self, facts: list[tuple[IResource, Fact]]) -> None:
         self._facts = facts
         self._identities: dict[IResource, tuple[IConstruct, ResourceReference]] = {}
 
-    def add(self, resource: IResource, fact: _Fact) -> None:
+    def add(self, resource: IResource, fact: Fact) -> None:
         self._facts.append((resource, fact))
 
-    def of(self, resource: IResource) -> list[_Fact]:
+    def of(self, resource: IResource) -> list[Fact]:
         return self._matching(resource, ResourceReference.matches)
 
-    def _matching(self, resource: IResource, match: Callable[[Any, Any], bool]) -> list[_Fact]:
+    def _matching(self, resource: IResource, match: Callable[[Any, Any], bool]) -> list[Fact]:
         def is_match(other: IResource) -> bool:
             (their_stage, theirs), (stage, own) = self._identity(other), self._identity(resource)
             return their_stage is stage and match(theirs, own)

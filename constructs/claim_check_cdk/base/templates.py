@@ -16,15 +16,13 @@ import tempfile
 from collections.abc import Mapping
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import jsii
 from aws_cdk import CfnResource, ISynthesisSession, LegacyStackSynthesizer, Stack, cx_api
 from constructs import IConstruct
 
 from claim_check_cdk.base.shared import stage_of
-
-_T = TypeVar("_T")
 
 PLACEHOLDER: Final = re.compile(r"\$\{[?\d][^}]*\}")
 REFERENCE: Final = re.compile(r"\$\{(\d+)/(\w+)(?:\.[\w.]+)?\}")
@@ -85,7 +83,7 @@ class Resource:
             value = self.expect(parse_json(value), dict, path).get(key)
         return value
 
-    def get(self, path: str, default: _T) -> _T:
+    def get[T](self, path: str, default: T) -> T:
         """Like `raw`, but convert the property to the type of ``default``, or raise `UnknownValueError`."""
         value = self.raw(path)
         return default if value is None else self.expect(value, type(default), path)
@@ -95,7 +93,7 @@ class Resource:
         members: list[object] = self.get(path, [])
         return [self.expect(member, dict, path) for member in members]
 
-    def expect(self, value: Any, kind: type[_T], name: str) -> _T:
+    def expect[T](self, value: Any, kind: type[T], name: str) -> T:
         """Convert the value of the property ``name`` as CloudFormation would, or raise `UnknownValueError`."""
         if isinstance(value, str) and kind in {int, bool}:
             value = parse_json(value.lower())

@@ -9,13 +9,10 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import jsii
 from aws_cdk import Duration, IAnyProducer, IResolveContext, Lazy, Size, Token, Tokenization
-
-_T = TypeVar("_T")
-
 
 _LEAST_NUMBER_TOKEN: Final = 1e200
 """The CDK encodes a number token as a negative number whose magnitude is greater than this."""
@@ -43,7 +40,7 @@ def with_placeholders(text: str) -> str:
     return _TEXT_TOKEN.sub("<value from the deployed stack>", _PSEUDO_PARAMETER.sub(r"<AWS::\1>", text))
 
 
-def known(value: _T | None) -> _T | None:
+def known[T](value: T | None) -> T | None:
     """Return a value if it's known at synthesis, or None if it's a token."""
     if isinstance(value, str | int | float):
         return None if is_token(value) else value

@@ -7,7 +7,7 @@ import pkgutil
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from aws_cdk import DefaultTokenResolver, StringConcat, Tokenization
 from constructs import IConstruct
@@ -20,17 +20,15 @@ from claim_check_cdk.base.tokens import at_synth
 from claim_check_cdk.rules.findings import ConstructFinding, Finding, warns_if_unknown
 from claim_check_cdk.rules.parts import parts_of
 
-_Check = TypeVar("_Check", bound=Callable[..., Iterable[Finding | ConstructFinding]])
-
 _RECORDS_PER_CALLBACK: Final = 5
 
 _rules: Final[list[tuple[type[Record], Callable[..., Iterable[Any]]]]] = []
 
 
-def rule(kind: type[Record]) -> Callable[[_Check], _Check]:
+def rule[Check: Callable[..., Iterable[Finding | ConstructFinding]]](kind: type[Record]) -> Callable[[Check], Check]:
     """Decorate a function so that synthesis calls it with a stage's final templates, and each record of this kind."""
 
-    def add(check: _Check) -> _Check:
+    def add(check: Check) -> Check:
         _rules.append((kind, warns_if_unknown(cast("Any", check))))
         return check
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -26,8 +26,6 @@ _HEADERS: Final = {
     "SSEKMSKeyId": "x-amz-server-side-encryption-aws-kms-key-id",
 }
 
-_Answer = TypeVar("_Answer")
-
 
 class BucketEncryption:
     """Caches each bucket's default encryption, and remembers which buckets have denied a write. It's thread-safe."""
@@ -38,7 +36,7 @@ class BucketEncryption:
         self._defaults: dict[str, tuple[float, Mapping[str, str]]] = {}
         self._denying: set[str] = set()
 
-    def write(self, operation: Callable[..., _Answer], **request: Any) -> _Answer:
+    def write[Answer](self, operation: Callable[..., Answer], **request: Any) -> Answer:
         """Run an S3 write operation, adding encryption headers if the bucket has denied a write without them."""
         bucket = request["Bucket"]
         if bucket in self._denying:

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from itertools import batched
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -20,8 +20,6 @@ from claim_check.spec.wire_format import ATTRIBUTE_TRACEPARENT
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
-
-_Item = TypeVar("_Item")
 
 
 class SqsQueue:
@@ -108,9 +106,9 @@ def trace_context_kept(messages: Sequence[OutgoingMessage]) -> AbstractContextMa
     return suppressed
 
 
-def _in_tens(
-    items: Sequence[_Item], entry_of: Callable[[_Item], dict[str, Any]], call: Callable[[list[Any]], Mapping[str, Any]]
-) -> list[_Item]:
+def _in_tens[Item](
+    items: Sequence[Item], entry_of: Callable[[Item], dict[str, Any]], call: Callable[[list[Any]], Mapping[str, Any]]
+) -> list[Item]:
     """Make batch calls of up to ten entries, retrying failed entries once. Return the items that still failed."""
     left = list(items)
     for _ in range(2):

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import batched, islice
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -39,8 +39,6 @@ if TYPE_CHECKING:
 PARALLEL_READS: Final = 16
 DELETE_KEYS: Final = 1000
 """The maximum number of keys in one ``DeleteObjects`` request."""
-
-_Answer = TypeVar("_Answer")
 
 
 class S3DeadLetterArchive:
@@ -118,7 +116,7 @@ class S3DeadLetterArchive:
         return None
 
 
-def _refusable(call: Callable[[], _Answer], permission: str) -> _Answer:
+def _refusable[Answer](call: Callable[[], Answer], permission: str) -> Answer:
     try:
         return call()
     except (AccessDenied, ReadRefused, PublishError) as error:

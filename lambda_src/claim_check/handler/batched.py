@@ -18,7 +18,7 @@ from contextlib import suppress
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from functools import wraps
-from typing import Any, Final, Protocol, TypeVar, overload
+from typing import Any, Final, Protocol, overload
 
 from claim_check.errors import BatchFailed, InvalidSetting, RetryLater, Unavailable
 from claim_check.handler.libraries import close_django_connections
@@ -41,20 +41,17 @@ _TICK_SECONDS: Final = 0.01
 _WAKE_SECONDS: Final = 1
 """How often a waiting message checks whether a worker has changed its deadline. Waking slows those still to join."""
 
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
-
 
 class _Decorator(Protocol):
     @overload
-    def __call__(
-        self, function: Callable[[list[_Item]], Sequence[Exception | None] | None], /
-    ) -> Callable[[_Item], None]: ...
+    def __call__[Item](
+        self, function: Callable[[list[Item]], Sequence[Exception | None] | None], /
+    ) -> Callable[[Item], None]: ...
 
     @overload
-    def __call__(
-        self, function: Callable[[list[_Item]], Sequence[_Result | Exception]], /
-    ) -> Callable[[_Item], _Result]: ...
+    def __call__[Item, Result](
+        self, function: Callable[[list[Item]], Sequence[Result | Exception]], /
+    ) -> Callable[[Item], Result]: ...
 
 
 def batched(*, size: int) -> _Decorator:

@@ -14,7 +14,7 @@ A repeated call doesn't use up an attempt. The handler is called again in these 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from claim_check.errors import ChecksumMismatch, ConsumeError, DeadlineExceeded, NoTurn, Unavailable
 from claim_check.handler.commit import (
@@ -50,8 +50,6 @@ _NO_TURN: Final = (
     "if this persists, shorten the handler's transactions, or raise the timeout"
 )
 
-_Result = TypeVar("_Result")
-
 
 class Paused(ConsumeError):
     """The handler was stopped after a commit. The next delivery of the message resumes the load."""
@@ -75,7 +73,7 @@ class CallLoop:
         self._interrupted_batch: CallLoop | None = None
         self.has_restarted_load = False
 
-    def of_handler(self, call: Callable[[], _Result], permit: Permit) -> _Result:
+    def of_handler[Result](self, call: Callable[[], Result], permit: Permit) -> Result:
         """Run ``call``, which opens the payload, calls the handler, and commits, until a repeat wouldn't help."""
         telemetry = self.runtime.telemetry
         permit.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
@@ -113,7 +111,7 @@ class CallLoop:
         self.has_restarted_load = True
         raise StartOver
 
-    def _call_until_done(self, call: Callable[[], _Result], permit: Permit) -> _Result:
+    def _call_until_done[Result](self, call: Callable[[], Result], permit: Permit) -> Result:
         telemetry = self.runtime.telemetry
         has_differed = False
         has_met_outage = False

@@ -13,7 +13,7 @@ from contextlib import nullcontext
 from contextvars import ContextVar
 from functools import partial, wraps
 from types import AsyncGeneratorType, FunctionType, GeneratorType, MethodType
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar, cast
+from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 from claim_check.errors import (
     ClaimMismatch,
@@ -65,8 +65,6 @@ _RETURNED_FAILURES: Final = (
 ExpectedClaim: TypeAlias = "Callable[[Envelope], Claim | Awaitable[Claim | None] | None]"
 """A function that returns the claim that the application recorded for a message, or None if there isn't one."""
 
-_Handler = TypeVar("_Handler", bound=Callable[..., Any])
-
 
 class _Comparisons(NamedTuple):
     """A message, and the `expecting` functions that have accepted its claim in the current call of the handler."""
@@ -78,7 +76,7 @@ class _Comparisons(NamedTuple):
 _comparisons: Final[ContextVar[_Comparisons | None]] = ContextVar("comparisons of a claim", default=None)
 
 
-def expecting(find: ExpectedClaim) -> Callable[[_Handler], _Handler]:
+def expecting[Handler: Callable[..., Any]](find: ExpectedClaim) -> Callable[[Handler], Handler]:
     """Decorate a handler so that it runs only if the message's claim matches the one your application recorded.
 
     ::
@@ -101,12 +99,12 @@ def expecting(find: ExpectedClaim) -> Callable[[_Handler], _Handler]:
         A decorator for your handler.
     """
 
-    def decorate(handler: _Handler) -> _Handler:
+    def decorate(handler: Handler) -> Handler:
         if isinstance(handler, staticmethod | classmethod):
-            return cast("_Handler", type(handler)(decorate(handler.__func__)))
+            return cast("Handler", type(handler)(decorate(handler.__func__)))
         _mark(handler, find)
         if isinstance(handler, FunctionType | MethodType | partial):
-            return cast("_Handler", _comparing(handler, find))
+            return cast("Handler", _comparing(handler, find))
         _compare_in_calls_of(handler if isinstance(handler, type) else type(handler))
         return handler
 

@@ -7,7 +7,7 @@ apply the writes again. See docs/internals/protocol.md#at-the-commit.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, LostLease, TransactionLimit, Unavailable
 from claim_check.payloads.room import StartOver
@@ -28,8 +28,6 @@ _USUAL_CONFLICT_SECONDS: Final = 60
 
 SAME_ITEM: Final = "writes with different keys are to the same item"
 """Part of a commit's error. A load avoids that error by splitting its batch, so one write then overwrites the other."""
-
-_Answer = TypeVar("_Answer")
 
 
 class CommitUnavailable(CommitFailed):
@@ -56,9 +54,9 @@ class EmptyKey(TransactionLimit):
     """A key attribute is None or empty. When a file's rows are being loaded, this means that the file is invalid."""
 
 
-def commit(
-    write: Callable[[], _Answer], deadline: Deadline, runtime: Runtime, **log_fields: str | float | None
-) -> _Answer:
+def commit[Answer](
+    write: Callable[[], Answer], deadline: Deadline, runtime: Runtime, **log_fields: str | float | None
+) -> Answer:
     """Call ``write`` until it stops raising `Unavailable`. Raise `CommitUnavailable` if time runs out first."""
     deadline.check()
     began = runtime.monotonic()

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context, copy_context
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 _UNCHANGED_SETTINGS: Final = decimal.Context(
     prec=28,
@@ -27,8 +27,6 @@ _OF_ONE_THREAD: Final = "asgiref.local"
 Up to version 3.11, asgiref stores a dict in each of them, and returns its values to any thread that inherits it.
 """
 
-_Result = TypeVar("_Result")
-
 
 class MessageContexts:
     """Runs each message in a copy of the current context, with its own copy of the `decimal` settings."""
@@ -36,7 +34,7 @@ class MessageContexts:
     def __init__(self) -> None:
         self._of_late_import: decimal.Context | None = None
 
-    def run(self, process: Callable[[], _Result]) -> _Result:
+    def run[Result](self, process: Callable[[], Result]) -> Result:
         """Call ``process``. If it imports a module that sets up `decimal`, later messages get those settings too."""
         context = copy_context()
         settings = self._of_late_import or _settings_in(context)

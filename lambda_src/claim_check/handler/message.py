@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from copy import copy
 from io import TextIOWrapper
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Final, overload
 
 from claim_check.errors import InvalidSetting, PayloadTooLarge
 from claim_check.inbox.message_attributes import attributes_of
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from claim_check.rows.reader import Rows
     from claim_check.telemetry.message_log import MessageLog
 
-_Model = TypeVar("_Model")
 
 _ATTRIBUTES_NOT_KEPT: Final = (
     "message.attributes: not available in this rerun, because the event was completed before version 0.4 or they "
@@ -273,7 +272,7 @@ class Message:
         """
         return self._readable().json(parse_float=parse_float)
 
-    def parse(self, model: type[_Model]) -> _Model:
+    def parse[Model](self, model: type[Model]) -> Model:
         """Parse the whole payload as JSON and validate it with pydantic 2. Like `read`, this may wait for memory.
 
         Args:
@@ -300,11 +299,13 @@ class Message:
     ) -> Rows[dict[str, Any]]: ...
 
     @overload
-    def rows(self, model: type[_Model], max_rejects: int = 0, *, format: FileFormat | None = None) -> Rows[_Model]: ...
+    def rows[Model](
+        self, model: type[Model], max_rejects: int = 0, *, format: FileFormat | None = None
+    ) -> Rows[Model]: ...
 
-    def rows(
+    def rows[Model](
         self,
-        model: type[_Model] | None = None,
+        model: type[Model] | None = None,
         max_rejects: int = 0,
         *,
         format: FileFormat | None = None,  # noqa: A002 - clearest name for callers

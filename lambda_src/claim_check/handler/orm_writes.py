@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from claim_check.errors import CommitFailed, InvalidSetting
 from claim_check.handler.unit_of_work import refuse
@@ -33,8 +33,6 @@ _UNCOMMITTED: Final = (
     "apply(batch, tx) left the ORM's writes uncommitted, so a pause or an error would lose them. Fix: in apply, give "
     "each item its own ORM transaction and token, as in docs/guides/orms.md#use-django-in-a-load"
 )
-
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 class Handling:
@@ -86,7 +84,7 @@ class SafeToRepeat:
     def __exit__(self, *_: object) -> None:
         _repeatable_blocks.set(_repeatable_blocks.get() - {self})
 
-    def __call__(self, function: _Function) -> _Function:
+    def __call__[Function: Callable[..., Any]](self, function: Function) -> Function:
         def call(*arguments: object, **options: object) -> object:
             with SafeToRepeat():
                 return function(*arguments, **options)
@@ -95,7 +93,7 @@ class SafeToRepeat:
             with SafeToRepeat():
                 return await function(*arguments, **options)
 
-        return cast("_Function", wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
+        return cast("Function", wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
 
 
 def current_handling() -> Handling | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.calling import HAS_MIDDLEWARE, blocking, check_claim, route_of
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from claim_check.handler.message import Message
 
 _NAME: Final = "1 to 128 letters, digits and . _ -"
-
-_Handler = TypeVar("_Handler", bound=Callable[..., Any])
 
 
 class Router:
@@ -55,7 +53,7 @@ class Router:
         setattr(self, ROUTES, self._routes)
         setattr(self, HAS_MIDDLEWARE, bool(self._middleware))
 
-    def on(self, *event_types: str | Enum) -> Callable[[_Handler], _Handler]:
+    def on[Handler: Callable[..., Any]](self, *event_types: str | Enum) -> Callable[[Handler], Handler]:
         """Register the decorated function as the handler for one or more event types.
 
         Args:
@@ -73,7 +71,7 @@ class Router:
         if not names or not all(isinstance(name, str) and is_name(name) for name in names):
             raise InvalidSetting(f'router.on: needs event types of {_NAME}. Fix: write @router.on("OrderPlaced")')
 
-        def add(handler: _Handler) -> _Handler:
+        def add(handler: Handler) -> Handler:
             call = inside(self._middleware, _call_of(handler))
             for name in dict.fromkeys(names):
                 if name in self._routes:

@@ -11,11 +11,9 @@ from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 from itertools import count, takewhile
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from claim_check.handler.unit_of_work import current_unit
-
-_Result = TypeVar("_Result")
 
 _numbers: Final = count()
 
@@ -67,11 +65,11 @@ def _current_origin() -> _Origin:
     return _Origin(origin.savepoint, origin.is_traced or current_unit() is not None)
 
 
-def inside_current_savepoints(function: Callable[..., _Result]) -> Callable[..., _Result]:
+def inside_current_savepoints[Result](function: Callable[..., Result]) -> Callable[..., Result]:
     """Wrap a function for a thread pool, so that its writes count as those of the current task."""
     origin = _current_origin()
 
-    def call(*arguments: object) -> _Result:
+    def call(*arguments: object) -> Result:
         token = _origin.set(origin)
         try:
             return function(*arguments)

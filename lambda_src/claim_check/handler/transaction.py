@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from claim_check.private_apis.decorators import check_write
 
 if TYPE_CHECKING:
     from claim_check.handler.unit_of_work import UnitOfWork
-
-_Item = TypeVar("_Item")
 
 
 class BaseTransaction:
@@ -18,8 +16,8 @@ class BaseTransaction:
 
     _unit: UnitOfWork
 
-    def load(
-        self, items: Iterable[_Item], apply: Callable[[list[_Item], Self], object], size: int | None = None
+    def load[Item](
+        self, items: Iterable[Item], apply: Callable[[list[Item], Self], object], size: int | None = None
     ) -> int:
         """Write any number of items in batches, committing each item exactly once.
 

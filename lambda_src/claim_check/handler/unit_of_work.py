@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol
 
 from claim_check.errors import CommitFailed, InvalidSetting, PermanentError
 from claim_check.handler.commit import LostRace, is_interruption
@@ -41,9 +41,6 @@ _TORN_READS: Final = (
     "the handler raised an error, but the items it read with tx.get() kept changing on every call. Fix: put the "
     "messages that change these items into one FIFO group. Changing a deployed queue to FIFO replaces it and its DLQ"
 )
-
-_State = TypeVar("_State")
-_Unit_co = TypeVar("_Unit_co", bound="UnitOfWork", covariant=True)
 
 
 class UnitOfWork(ABC):
@@ -72,11 +69,11 @@ class UnitOfWork(ABC):
         self.outages = Outages()
         self._attachments: dict[object, Any] = {}
 
-    def attachment(self, kind: type[_State]) -> _State:
+    def attachment[State](self, kind: type[State]) -> State:
         """Return a feature's state for this transaction: one instance of ``kind``, which is created on first use."""
         if kind not in self._attachments:
             self._attachments.setdefault(kind, kind())  # another thread may get there first
-        state: _State = self._attachments[kind]
+        state: State = self._attachments[kind]
         return state
 
     # --- Committing -------------------------------------------------------------------------------------------------
@@ -227,12 +224,12 @@ class HandlerCall:
 # --- Finding a unit -------------------------------------------------------------------------------------------------
 
 
-class _Transaction(Protocol[_Unit_co]):
+class _Transaction[Unit: UnitOfWork](Protocol):
     @property
-    def _unit(self) -> _Unit_co: ...
+    def _unit(self) -> Unit: ...
 
 
-def unit_of(tx: _Transaction[_Unit_co]) -> _Unit_co:
+def unit_of[Unit: UnitOfWork](tx: _Transaction[Unit]) -> Unit:
     """Return the unit behind a ``tx``, with the type of its store."""
     return tx._unit  # noqa: SLF001 - the only way from a `tx` to the library's side
 

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from claim_check.errors import Unavailable
 from claim_check.outbox.due_items import DueItems, DueItemStore
@@ -29,8 +29,6 @@ _GATHER_SECONDS: Final = 1.0
 
 _TIMED_OUT_SECONDS: Final = WRITE_RETRY.budget - WRITE_RETRY.cap
 """Retries that lasted this long ran out of time. Conflicts use up their attempts within two seconds."""
-
-_Answer = TypeVar("_Answer")
 
 
 class OutboxItemStore(DueItemStore, Protocol):
@@ -135,7 +133,7 @@ class ItemLeases:
         """Release the leased FIFO groups. A standard queue's unsettled row is sent after its lease expires."""
         self._each({name: group.release for name, group in self._groups.items()})
 
-    def retry(self, call: Callable[[], _Answer]) -> _Answer:
+    def retry[Answer](self, call: Callable[[], Answer]) -> Answer:
         """Call the store, retrying on conflicts and throttling. Raise `Unavailable` if all attempts fail."""
         return WRITE_RETRY.call(call, self.run.runtime)
 
@@ -231,11 +229,11 @@ class ItemLeases:
             settled = self._groups[row.group_key].settle(row)
         return row.key if settled else None
 
-    def _each(self, actions: Mapping[str, Callable[[], _Answer | None]]) -> list[_Answer]:
+    def _each[Answer](self, actions: Mapping[str, Callable[[], Answer | None]]) -> list[Answer]:
         answers = self.run.calls.map(lambda name: self._guarded(name, actions[name]), list(actions))
         return [answer for answer in answers if answer is not None]
 
-    def _guarded(self, name: str, act: Callable[[], _Answer | None]) -> _Answer | None:
+    def _guarded[Answer](self, name: str, act: Callable[[], Answer | None]) -> Answer | None:
         """Run an action on a lease. If the table is unavailable, abandon only that lease."""
         began = self.run.runtime.monotonic()
         try:

@@ -5,12 +5,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 
 from claim_check.runtime import is_in_log_handler
-
-_Arguments = ParamSpec("_Arguments")
-_Result = TypeVar("_Result")
 
 _EXITING: Final = "cannot schedule new futures after interpreter shutdown"
 
@@ -18,9 +15,9 @@ _EXITING: Final = "cannot schedule new futures after interpreter shutdown"
 class ThreadPool(ThreadPoolExecutor):
     """Runs calls on the caller's thread while Python exits, within a log handler, and after ``import grequests``."""
 
-    def submit(
-        self, function: Callable[_Arguments, _Result], /, *args: _Arguments.args, **kwargs: _Arguments.kwargs
-    ) -> Future[_Result]:
+    def submit[**Arguments, Result](
+        self, function: Callable[Arguments, Result], /, *args: Arguments.args, **kwargs: Arguments.kwargs
+    ) -> Future[Result]:
         """Start a call. If it has to run on the caller's thread, this waits for it, and raises its error."""
         if not (is_in_log_handler() or _has_only_gevents_queues()):
             try:
@@ -28,7 +25,7 @@ class ThreadPool(ThreadPoolExecutor):
             except RuntimeError as error:
                 if str(error) != _EXITING:  # if a thread can't start, the call is already queued, and could run twice
                     raise
-        finished: Future[_Result] = Future()
+        finished: Future[Result] = Future()
         finished.set_result(function(*args, **kwargs))
         return finished
 

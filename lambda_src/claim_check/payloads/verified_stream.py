@@ -7,7 +7,7 @@ import io
 import os
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Final, Self, overload
 
 from claim_check.errors import InvalidSetting
 from claim_check.payloads import parsing, text
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from claim_check.rows.reader import Rows
 
 _BUFFER_BYTES: Final = 128 * KIB
-
-_Model = TypeVar("_Model")
 
 
 class VerifiedStream(io.BufferedReader):
@@ -108,7 +106,7 @@ class VerifiedStream(io.BufferedReader):
         """Parse the whole payload as JSON. See `Message.json`."""
         return parsing.read_json(self._payload, parse_float)
 
-    def parse(self, model: type[_Model]) -> _Model:
+    def parse[Model](self, model: type[Model]) -> Model:
         """Parse the whole payload as JSON and validate it with pydantic. See `Message.parse`."""
         try:
             from pydantic import TypeAdapter  # noqa: F401 - pydantic 1 lacks it
@@ -118,7 +116,7 @@ class VerifiedStream(io.BufferedReader):
             ) from error
         from claim_check.payloads import model_parsing  # shortens the cold start
 
-        result: _Model = model_parsing.read_model(self._payload, model)
+        result: Model = model_parsing.read_model(self._payload, model)
         return result
 
     @overload
@@ -127,11 +125,13 @@ class VerifiedStream(io.BufferedReader):
     ) -> Rows[dict[str, Any]]: ...
 
     @overload
-    def rows(self, model: type[_Model], max_rejects: int = 0, *, format: FileFormat | None = None) -> Rows[_Model]: ...
+    def rows[Model](
+        self, model: type[Model], max_rejects: int = 0, *, format: FileFormat | None = None
+    ) -> Rows[Model]: ...
 
-    def rows(
+    def rows[Model](
         self,
-        model: type[_Model] | None = None,
+        model: type[Model] | None = None,
         max_rejects: int = 0,
         *,
         format: FileFormat | None = None,  # noqa: A002 - the natural name
@@ -159,9 +159,9 @@ def payload_of(stream: VerifiedStream) -> Payload:
     return stream._payload  # noqa: SLF001 - private to users, not to this module
 
 
-def read_rows(
+def read_rows[Model](
     payload: Payload,
-    model: type[_Model] | None,
+    model: type[Model] | None,
     max_rejects: int,
     file_format: FileFormat | None,
     *,

@@ -12,7 +12,7 @@ import sys
 from collections import OrderedDict
 from collections.abc import Container, Iterator
 from types import FrameType
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.unit_of_work import UnitOfWork, refuse
@@ -26,7 +26,6 @@ _COMMITTERS: Final = ("claim_check.handler.call_loop", "claim_check.handler.load
 
 _REMEMBERED_CALLS: Final = 100
 
-_Mark = TypeVar("_Mark")
 
 _SKIPPABLE: Final = (
     "this write through tx is inside one of Powertools' idempotent functions, which is recorded as done before tx "
@@ -83,10 +82,10 @@ def _tries_on_stack(unit: UnitOfWork, *, commits_itself: bool = False) -> Iterat
         callee = caller
 
 
-def _first_write(unit: UnitOfWork, loop: object, attempt: FrameType, mark: _Mark) -> tuple[FrameType, _Mark]:
+def _first_write[Mark](unit: UnitOfWork, loop: object, attempt: FrameType, mark: Mark) -> tuple[FrameType, Mark]:
     """Return the latest try of a retry loop that wrote, and its first write's mark. Each try has a frame of its own."""
     tries = unit.attachment(_Tries)
-    latest: tuple[FrameType, _Mark] = tries.pop(loop, (attempt, mark))
+    latest: tuple[FrameType, Mark] = tries.pop(loop, (attempt, mark))
     tries[loop] = latest if latest[0] is attempt else (attempt, mark)
     if len(tries) > _REMEMBERED_CALLS:  # frames keep their variables in memory
         tries.popitem(last=False)

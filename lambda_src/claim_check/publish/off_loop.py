@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from claim_check.errors import PublishError
 
@@ -15,12 +15,10 @@ if TYPE_CHECKING:
     from claim_check.messages.event import Event
     from claim_check.payloads.source import OnProgress, Step
 
-_Result = TypeVar("_Result")
 
-
-async def read_in_thread(
-    event: Event, read: Callable[[OnProgress], _Result], on_progress: OnProgress | None = None
-) -> _Result:
+async def read_in_thread[Result](
+    event: Event, read: Callable[[OnProgress], Result], on_progress: OnProgress | None = None
+) -> Result:
     """Run ``read`` on a thread. ``read`` reads an event's payload and reports its progress.
 
     If the task is canceled, ``read`` is stopped at its next progress report. If the payload is an open file, the task
@@ -40,7 +38,7 @@ async def read_in_thread(
         if on_progress is not None:
             on_progress(step, done, total)
 
-    def run() -> _Result:
+    def run() -> Result:
         check_not_canceled()
         return read(report)
 

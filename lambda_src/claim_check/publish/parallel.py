@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextvars import copy_context
-from typing import Self, TypeVar
+from typing import Self
 
 from claim_check.payloads.thread_pool import ThreadPool
-
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
 
 
 class ParallelCalls:
@@ -27,12 +24,12 @@ class ParallelCalls:
         if self._pool is not None:
             self._pool.shutdown(cancel_futures=kind is not None)
 
-    def map(self, function: Callable[[_Item], _Result], items: Sequence[_Item]) -> list[_Result]:
+    def map[Item, Result](self, function: Callable[[Item], Result], items: Sequence[Item]) -> list[Result]:
         return self.start(function, items, wait=True)()
 
-    def start(
-        self, function: Callable[[_Item], _Result], items: Sequence[_Item], *, wait: bool = False
-    ) -> Callable[[], list[_Result]]:
+    def start[Item, Result](
+        self, function: Callable[[Item], Result], items: Sequence[Item], *, wait: bool = False
+    ) -> Callable[[], list[Result]]:
         """Start calling a function for each item, and return a function that waits for the results, in order.
 
         Set ``wait`` if you'll wait for the results immediately, so that a single call needs no thread.

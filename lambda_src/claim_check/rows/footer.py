@@ -8,15 +8,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
 from itertools import chain
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from claim_check.errors import InvalidPayload
 from claim_check.payloads.file_format import FileFormat
 from claim_check.rows.csv_records import Record, follows_empty_row
 from claim_check.rows.header import is_value
 from claim_check.rows.notations import possible_numbers
-
-_Record = TypeVar("_Record")
 
 MAX_GUESSED_FOOTER_ROWS: Final = 10
 _MAX_NOTES: Final = 50
@@ -42,17 +40,17 @@ _ROWS_FOR_SUM_ALONE: Final = 5
 """The rows needed above a row with no blanks before a matching sum alone marks it as a total. Fewer match by chance."""
 
 
-def without_footer(
-    records: Iterator[tuple[int, _Record]], footer_rows: int | None, footer: list[tuple[int, _Record]]
-) -> Iterator[tuple[int, _Record]]:
+def without_footer[RecordT](
+    records: Iterator[tuple[int, RecordT]], footer_rows: int | None, footer: list[tuple[int, RecordT]]
+) -> Iterator[tuple[int, RecordT]]:
     """Yield the records that aren't in the last ``footer_rows`` lines, and put the rest in ``footer``."""
     return _held_back(records, footer_rows, footer) if footer_rows else records
 
 
-def _held_back(
-    records: Iterator[tuple[int, _Record]], lines: int, footer: list[tuple[int, _Record]]
-) -> Iterator[tuple[int, _Record]]:
-    held: deque[tuple[int, _Record]] = deque()
+def _held_back[RecordT](
+    records: Iterator[tuple[int, RecordT]], lines: int, footer: list[tuple[int, RecordT]]
+) -> Iterator[tuple[int, RecordT]]:
+    held: deque[tuple[int, RecordT]] = deque()
     for record in records:  # yield the record itself, because it may carry a run; see `bypass`
         held.append(record)
         while held[0][0] + lines <= record[0]:
@@ -60,8 +58,8 @@ def _held_back(
     footer[:] = held
 
 
-def footer_from(
-    first_line: int, records: Iterator[tuple[int, _Record]], may_be_data: Callable[[int, _Record], bool]
+def footer_from[RecordT](
+    first_line: int, records: Iterator[tuple[int, RecordT]], may_be_data: Callable[[int, RecordT], bool]
 ) -> FileFormat | None:
     """Return a `FileFormat` that treats ``first_line`` and all later lines as the footer.
 

@@ -9,7 +9,7 @@ from dataclasses import MISSING, fields
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar, get_args, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, Literal, get_args, get_type_hints
 
 from claim_check.errors import UnsupportedVersion
 from claim_check.spec.object_keys import ID_HASH_LENGTH, id_hash
@@ -38,8 +38,6 @@ UNKNOWN_FORMAT: Final = "UNKNOWN_FORMAT"
 
 _EXACT_FLOAT_INTEGERS: Final = 2**53
 
-_Row = TypeVar("_Row", bound="DataclassInstance")
-
 
 # --- Rows and items -------------------------------------------------------------------------------------------------
 
@@ -64,7 +62,7 @@ def to_item(row: DataclassInstance) -> dict[str, Any]:
     return item
 
 
-def from_item(row: type[_Row], item: Mapping[str, Any], **known: Any) -> _Row:
+def from_item[Row: DataclassInstance](row: type[Row], item: Mapping[str, Any], **known: Any) -> Row:
     """Convert an item, ignoring newer attributes. A malformed one gets `UNKNOWN_FORMAT`, so that it stops no read."""
     values = dict(known)
     fits = True

@@ -15,7 +15,7 @@ import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from claim_check.errors import InvalidSetting
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, RelaySettings
@@ -44,8 +44,6 @@ LIMITED_BY_SHELL: Final = "Your CLAIM_CHECK_* variables select this one consumer
 
 _ARCHIVE_BUCKET: Final = DeadLetterSettings.variable("archive_bucket")
 _MONITOR_HANDLERS: Final = ("claim_check.handlers.dead_letters",)
-
-_Component = TypeVar("_Component", bound=Component[Any])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,10 +86,12 @@ class Catalog:
     inventory: Inventory
     environment: Mapping[str, str]
 
-    def one(self, kind: type[_Component], target: Target = UNNAMED) -> _Component:
+    def one[ComponentT: Component[Any]](self, kind: type[ComponentT], target: Target = UNNAMED) -> ComponentT:
         return only(self.matching(kind, target))
 
-    def matching(self, kind: type[_Component], target: Target = UNNAMED) -> list[_Component]:
+    def matching[ComponentT: Component[Any]](
+        self, kind: type[ComponentT], target: Target = UNNAMED
+    ) -> list[ComponentT]:
         """Return the components of a kind that match. Raise `NoDeployment` if there are none."""
         functions = self._search(target, kind.describes, with_workers=kind.can_be_worker)
         if matches := kind.among(functions, target.name):
@@ -245,7 +245,7 @@ class Catalog:
         return functions
 
 
-def only(matches: Sequence[_Component], *, remark: str = "") -> _Component:
+def only[ComponentT: Component[Any]](matches: Sequence[ComponentT], *, remark: str = "") -> ComponentT:
     first, *others = matches
     if others:
         raise DeploymentNotFound(

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, ClassVar, Final, Generic, Self, TypeVar, cast
+from typing import Any, ClassVar, Final, Self, cast
 
 from claim_check.errors import InvalidSetting
 from claim_check.settings import (
@@ -30,11 +30,9 @@ from claim_check_ops.discovery.inventory import CONSUMER_FIELDS, DeployedFunctio
 
 CONSUMER_VARIABLE: Final = ConsumerSettings.variable("consumer")
 
-_Settings = TypeVar("_Settings", bound=Settings)
-
 
 @dataclass(frozen=True)
-class Component(Generic[_Settings]):
+class Component[SettingsT: Settings]:
     """One deployed component. Each subclass is a kind of component.
 
     Attributes:
@@ -83,7 +81,7 @@ class Component(Generic[_Settings]):
         return max(self.functions, key=lambda one: self.settings_class.variable(self.fullest) in one.variables)
 
     @cached_property
-    def settings(self) -> _Settings:
+    def settings(self) -> SettingsT:
         """The parsed settings. An error names their function, or else it would seem to be about the user's shell."""
         try:
             return self.settings_with()
@@ -92,9 +90,9 @@ class Component(Generic[_Settings]):
                 f"{self.function.deployed_name or 'Your shell'} has invalid settings: {error}"
             ) from error
 
-    def settings_with(self, **options: Any) -> _Settings:
+    def settings_with(self, **options: Any) -> SettingsT:
         variables = {**self.function.variables, **self.settings_class.to_environment(**options)}
-        return cast("_Settings", self.settings_class.from_environment(variables))
+        return cast("SettingsT", self.settings_class.from_environment(variables))
 
     @property
     def service(self) -> str | None:

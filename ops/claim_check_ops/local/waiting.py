@@ -4,18 +4,15 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TypeVar
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError
 
-_Value = TypeVar("_Value")
 
-
-def wait_until(
-    probe: Callable[[], _Value | None], *, what: str, timeout: float = 30.0, interval: float = 0.05
-) -> _Value:
+def wait_until[Value](
+    probe: Callable[[], Value | None], *, what: str, timeout: float = 30.0, interval: float = 0.05
+) -> Value:
     """Call ``probe`` until it returns a truthy value, and return that. ``what`` names it in a `TimeoutError`."""
     deadline = time.monotonic() + timeout
     while not (value := probe()):

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import Enum
 from string import Formatter
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted, format_duration, format_size, iso
@@ -32,13 +32,10 @@ class Code(Enum):
         self.sentence = sentence
 
 
-_Code_co = TypeVar("_Code_co", bound=Code, covariant=True)
-
-
-class Note(Generic[_Code_co]):
+class Note[CodeT: Code]:
     """A code, and the facts that its sentence needs. A fact can be another note."""
 
-    def __init__(self, code: _Code_co, /, **facts: Any) -> None:
+    def __init__(self, code: CodeT, /, **facts: Any) -> None:
         self.code: Final = code
         self.facts: Final = facts
 

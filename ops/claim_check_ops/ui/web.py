@@ -9,7 +9,7 @@ from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
 from functools import wraps
 from http import HTTPStatus
-from typing import Any, Final, Generic, TypeVar, cast
+from typing import Any, Final, cast
 
 import typer
 from flask import current_app, render_template, request, url_for
@@ -23,14 +23,12 @@ from claim_check_ops.shell.aws import explained
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.ui.formats import outside_of
 
-_Item = TypeVar("_Item")
-
 PAGE_SIZE: Final = 25
 
 
-def remembered(name: str, create: Callable[[], _Item]) -> _Item:
+def remembered[Item](name: str, create: Callable[[], Item]) -> Item:
     """Return the object that this console keeps under a name, across requests."""
-    return cast("_Item", current_app.extensions.setdefault(name, create()))
+    return cast("Item", current_app.extensions.setdefault(name, create()))
 
 
 def function_name() -> str | None:
@@ -74,10 +72,10 @@ def _filled(name: str, value: str) -> str:
     return value
 
 
-class Page(Generic[_Item]):
+class Page[Item]:
     """The slice of a list that the ``page`` parameter selects, if it exists. ``first`` and ``last`` count from 1."""
 
-    def __init__(self, items: Sequence[_Item]) -> None:
+    def __init__(self, items: Sequence[Item]) -> None:
         self.total = len(items)
         self.pages = max(1, math.ceil(self.total / PAGE_SIZE))
         self.number = min(max(1, request.args.get("page", 1, int)), self.pages)

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
-from typing import TYPE_CHECKING, ClassVar, Final, Protocol, Self, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, ClassVar, Final, Protocol, Self, TypeAlias, cast
 
 from botocore.exceptions import ClientError
 
@@ -42,7 +42,6 @@ from claim_check_ops.shell.suggestions import suggest
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
 
-_Window = TypeVar("_Window")
 
 WINDOW: Final = 200
 """The number of messages to read in one batch, which this package calls a window."""
@@ -311,7 +310,7 @@ class DeadLetterQueue:
                 hidden |= reader.give_back()
                 raise
 
-    def ahead(self, source: Source, windows: Generator[_Window]) -> Generator[_Window]:
+    def ahead[Window](self, source: Source, windows: Generator[Window]) -> Generator[Window]:
         """Prefetch the next window, unless the source is FIFO: a group yields more only after deletions."""
         return one_ahead(windows) if self.parallel > 1 and not source.ordered else windows
 
@@ -411,7 +410,7 @@ def _windows(source: Source, most: int) -> Generator[Sequence[Delivery]]:
         yield window
 
 
-def one_ahead(windows: Generator[_Window]) -> Generator[_Window]:
+def one_ahead[Window](windows: Generator[Window]) -> Generator[Window]:
     """Yield each batch, while a thread reads the next."""
     with ThreadPoolExecutor(1, thread_name_prefix="ahead") as pool:
         coming = pool.submit(next, windows, None)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import batched, chain, islice, product
-from typing import Any, Final, Literal, TypeAlias, TypeVar, get_args
+from typing import Any, Final, Literal, TypeAlias, get_args
 from urllib.parse import urlsplit
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -51,8 +51,6 @@ _BATCH: Final = 100
 _PREFIXES_PER_PAGE: Final = 50
 _READ_UNIT_BYTES: Final = 8192
 
-_Item = TypeVar("_Item")
-_Row = TypeVar("_Row", InboxRow, OutboxRow)
 
 Store: TypeAlias = tuple[str, Iterator[int]]
 """A store's name, and an iterator that deletes one batch on each step and yields the number of items in it."""
@@ -293,12 +291,12 @@ class Erasure:
             else:
                 yield row
 
-    def _candidates(
+    def _candidates[Row: (InboxRow, OutboxRow)](
         self,
         selection: Selection,
-        by_keys: Callable[[Sequence[str]], Mapping[str, _Row]],
-        by_tenant: Callable[[str], Iterable[_Row]],
-    ) -> Iterable[_Row]:
+        by_keys: Callable[[Sequence[str]], Mapping[str, Row]],
+        by_tenant: Callable[[str], Iterable[Row]],
+    ) -> Iterable[Row]:
         if selection.ids:
             rows = by_keys(selection.event_ids.row_keys(selection.consumers, selection.tenants))
             for key in rows:
@@ -306,7 +304,9 @@ class Erasure:
             return rows.values()
         return by_tenant(self._report.tenant_id)
 
-    def _own_rows(self, rows: Iterable[_Row], selection: Selection, kind: Kind, table: str) -> Iterator[_Row]:
+    def _own_rows[Row: (InboxRow, OutboxRow)](
+        self, rows: Iterable[Row], selection: Selection, kind: Kind, table: str
+    ) -> Iterator[Row]:
         """Yield the selected owners' rows. Report the others, and note their buckets, so that their payloads stay."""
         left = Counter[Owner]()
         for row in rows:
@@ -388,7 +388,7 @@ class Erasure:
         abort = partial(s3.abort_multipart_upload, Bucket=bucket)
         return self._each(selected, lambda upload: abort(Key=upload["Key"], UploadId=upload["UploadId"]))
 
-    def _each(self, items: Iterable[_Item], delete: Callable[[_Item], object]) -> Iterator[int]:
+    def _each[Item](self, items: Iterable[Item], delete: Callable[[Item], object]) -> Iterator[int]:
         """Delete items concurrently, and yield the size of each batch. A dry run only counts them."""
         with ParallelCalls(8) as pool:
             for batch in batched(items, _BATCH):

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from claim_check_ops.operations.dlq.queue import Sample
     from claim_check_ops.operations.events.selection import Selection
 
-_Row = TypeVar("_Row")
 
 _PROGRESS_ROWS: Final = 1000
 
@@ -46,7 +45,7 @@ class Meter:
         if self._read // _PROGRESS_ROWS > before // _PROGRESS_ROWS:
             self._on_progress(self._read)
 
-    def each(self, rows: Iterable[_Row]) -> Iterator[_Row]:
+    def each[Row](self, rows: Iterable[Row]) -> Iterator[Row]:
         for row in rows:
             self.add(1)
             yield row

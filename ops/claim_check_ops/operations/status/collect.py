@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, ParamSpec, Self, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Self, TypeAlias, cast
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -77,8 +77,6 @@ if TYPE_CHECKING:
     from claim_check.spec.tables import InboxState, OutboxState
     from claim_check.sql.outbox import PostgresOutbox
 
-_State = TypeVar("_State")
-_Row = TypeVar("_Row")
 _Deployments: TypeAlias = Sequence[deployed.Component[Any]]
 
 
@@ -91,9 +89,6 @@ OWN_QUEUE: Final = re.compile(r"-(?!20\d\d[01]\d[0-3]\d)[0-9A-F]{8}(\.fifo)?$") 
 _UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 _UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
 
-
-_Arguments = ParamSpec("_Arguments")
-_Value = TypeVar("_Value")
 
 _THREADS: Final = 16
 
@@ -122,16 +117,16 @@ class ParallelReads:
     def __exit__(self, *_: object) -> None:
         self._pool.shutdown()
 
-    def start(
-        self, what: str, read: Callable[_Arguments, _Value], /, *args: _Arguments.args, **kwargs: _Arguments.kwargs
-    ) -> Future[_Value | None]:
+    def start[**Arguments, Value](
+        self, what: str, read: Callable[Arguments, Value], /, *args: Arguments.args, **kwargs: Arguments.kwargs
+    ) -> Future[Value | None]:
         """Call ``read`` in a background thread, so that one failed read doesn't hide the other results.
 
         If AWS rejects the request or doesn't respond, the future's result is None, and the error is listed in `failed`.
         ``what`` labels the error in that list, for example ``"queue"``, and must be unique.
         """
 
-        def run() -> _Value | None:
+        def run() -> Value | None:
             try:
                 return read(*args, **kwargs)
             except (ClaimCheckError, ClientError, BotoCoreError) as error:
@@ -566,8 +561,8 @@ def _former_destinations(table: str, relays: Iterable[RelaySettings]) -> list[Co
 # --- Helpers --------------------------------------------------------------------------------------------------------
 
 
-def _rows_in(states: Sequence[_State], read: Callable[[_State], Iterable[_Row]]) -> list[_Row]:
-    def first_rows(state: _State) -> list[_Row]:
+def _rows_in[State, Row](states: Sequence[State], read: Callable[[State], Iterable[Row]]) -> list[Row]:
+    def first_rows(state: State) -> list[Row]:
         return list(islice(read(state), MAX_ROWS))
 
     with ThreadPoolExecutor(len(states)) as pool:

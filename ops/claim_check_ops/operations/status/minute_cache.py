@@ -12,11 +12,9 @@ from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Final, TypeVar, cast
+from typing import Final, cast
 
 from claim_check_ops.shell.suggestions import is_emulator
-
-_Value = TypeVar("_Value")
 
 _current: Final[ContextVar[MinuteCache | None]] = ContextVar("minute_cache", default=None)
 
@@ -39,7 +37,7 @@ class MinuteCache:
         finally:
             _current.reset(token)
 
-    def get(self, key: Hashable, read: Callable[[], _Value]) -> _Value:
+    def get[Value](self, key: Hashable, read: Callable[[], Value]) -> Value:
         with self._lock:
             key_lock = self._key_locks[key]
         with key_lock:
@@ -48,10 +46,10 @@ class MinuteCache:
             if read_in != minute:
                 result = read()
                 self._results[key] = minute, result
-            return cast("_Value", result)
+            return cast("Value", result)
 
 
-def once_a_minute(key: Hashable, read: Callable[[], _Value]) -> _Value:
+def once_a_minute[Value](key: Hashable, read: Callable[[], Value]) -> Value:
     """Call ``read`` through the `MinuteCache` that is in use, if any. The result is shared, so don't modify it."""
     cache = _current.get()
     return read() if cache is None else cache.get(key, read)

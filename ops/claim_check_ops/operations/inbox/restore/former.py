@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import batched
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from claim_check.errors import InvalidSetting, ReadRefused
 from claim_check.inbox import InboxReader, InboxRow, InboxStore, Status
@@ -39,8 +39,6 @@ ID_REUSED: Final = (
 _FORGOTTEN: Final = "its row in the live inbox may have expired. If your tables lack the event, name it with --id"
 
 _REPORT_EVERY_ROWS: Final = 500
-
-_Row_co = TypeVar("_Row_co", covariant=True)
 
 
 @dataclass(slots=True)
@@ -296,15 +294,15 @@ def _why_given_up(row: InboxRow) -> str | None:
     return "an operator deleted its dead letter" if row.status is Status.DELETED else None
 
 
-class _Store(Protocol[_Row_co]):
+class _Store[Row](Protocol):
     def changed_rows(
         self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
-    ) -> Iterator[_Row_co]: ...
+    ) -> Iterator[Row]: ...
 
 
-def changed_rows(
-    store: _Store[_Row_co], name: str, *, after: float, on_progress: Callable[[str], object]
-) -> Iterator[_Row_co]:
+def changed_rows[Row](
+    store: _Store[Row], name: str, *, after: float, on_progress: Callable[[str], object]
+) -> Iterator[Row]:
     read = 0
 
     def count(rows: int) -> None:
