@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from typing import Self, TypeAlias
+from typing import Self
 
 from benchmarks.page_rows import Row, Topic, Unit
 
-Value: TypeAlias = float | str
+type Value = float | str
 
 
 class BenchmarkError(Exception):

@@ -15,7 +15,7 @@ from decimal import Decimal
 from enum import Enum
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from uuid import UUID
 
 import pydantic
@@ -23,7 +23,7 @@ import pydantic
 from benchmarks import sales
 from claim_check import VerifiedStream
 
-Reader: TypeAlias = Callable[[VerifiedStream], Iterable[object]]
+type Reader = Callable[[VerifiedStream], Iterable[object]]
 
 OPTIONAL_KEYS: Final = 20
 SHARE_PRESENT: Final = 0.7

@@ -11,7 +11,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from rich.console import Console
 from rich.table import Table
@@ -37,7 +37,7 @@ from benchmarks.figures import (
 )
 from benchmarks.stand import Stand
 
-Measure: TypeAlias = Callable[[Stand], Iterable[Figure]]
+type Measure = Callable[[Stand], Iterable[Figure]]
 
 GROUPS: Final[Mapping[str, Measure]] = {
     "sizes": function_sizes.measure,

@@ -17,12 +17,12 @@ import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from benchmarks.child import ROOT, TAIL_CHARACTERS, TIMEOUT_SECONDS
 from benchmarks.figure import BenchmarkError
 
-Round: TypeAlias = Callable[[], float]
+type Round = Callable[[], float]
 """Runs one round, and returns its seconds."""
 
 

@@ -6,10 +6,10 @@ import operator
 import re
 from collections import deque
 from decimal import Decimal
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Item: TypeAlias = dict[str, dict[str, Any]]
-_Value: TypeAlias = dict[str, Any] | None
+type Item = dict[str, dict[str, Any]]
+type _Value = dict[str, Any] | None
 
 _TOKEN: Final = re.compile(r"[#:]?\w+|<>|<=|>=|\S")
 _ORDERINGS: Final = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}

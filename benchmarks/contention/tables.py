@@ -6,7 +6,7 @@ import math
 import threading
 import time
 from collections.abc import Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from benchmarks.contention.expressions import Item, holds, updated
 from claim_check.dynamodb.client import from_dynamodb
@@ -14,8 +14,8 @@ from claim_check.dynamodb.items import item_size
 from claim_check.spec.limits import KIB
 from claim_check.spec.tables import PARTITION_KEY
 
-_Key: TypeAlias = tuple[str, str]
-_Write: TypeAlias = dict[str, Any]
+type _Key = tuple[str, str]
+type _Write = dict[str, Any]
 
 
 class Tables:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from benchmarks import child, large_tables, pairs
 from benchmarks.cases import consuming, publishing, staging
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from benchmarks.sides import Round
     from benchmarks.stand import Stand
 
-Environment: TypeAlias = dict[str, str]
+type Environment = dict[str, str]
 
 _MB: Final = 1_000_000
 _LINES_IN_10_MB: Final = 130_000

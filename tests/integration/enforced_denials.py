@@ -5,7 +5,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from botocore.exceptions import ClientError
 
@@ -42,7 +42,7 @@ class Caller:
         self.iam: Any = session.client("iam")
 
 
-Call: TypeAlias = Callable[[Caller], object]
+type Call = Callable[[Caller], object]
 
 
 def is_denied(call: Call, caller: Caller) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from random import Random
-from typing import Any, TypeAlias
+from typing import Any
 
 import psycopg
 import pytest
@@ -19,7 +19,7 @@ from tests.support.harness import Fakes
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-Step: TypeAlias = Callable[[Any, Iterator[int]], list[int]]
+type Step = Callable[[Any, Iterator[int]], list[int]]
 """A function that uses a connection, and returns the numbers that it inserted."""
 
 

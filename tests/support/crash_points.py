@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any
 
 from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
@@ -476,7 +476,7 @@ def pointers_resolve(world: Fakes) -> None:
                 assert hashlib.sha256(content).hexdigest() == claim.sha256
 
 
-Store: TypeAlias = Callable[[Faults], Any]
+type Store = Callable[[Faults], Any]
 """Creates an empty `InboxTable` that has the attributes of `InMemoryInbox`, and routes its calls through `faults`."""
 
 

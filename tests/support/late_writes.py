@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from itertools import count
-from typing import Any, TypeAlias
+from typing import Any
 
 from claim_check.inbox import Guard, InboxRow, Lease
 from claim_check.messages.envelope_codec import decode
@@ -21,7 +21,7 @@ from tests.support.harness import Fakes
 SUCCESSORS = {"finishes": None, "dies": Crash, "fails": RuntimeError}
 """How the worker that takes over ends its attempt: by finishing, or with an error at its fourth item."""
 
-Elsewhere: TypeAlias = Callable[[Fakes], Any]
+type Elsewhere = Callable[[Fakes], Any]
 """Returns a pipeline's inbox table, as another process would open it."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from itertools import product
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from aws_cdk import Stack
@@ -37,7 +37,7 @@ DATABASE_CONTEXT: Final = "claim-check:database-secret"
 _MAX_CONNECTIONS: Final = 100
 """PostgreSQL's default ``max_connections``, which is also about what the smallest RDS instances allow."""
 
-Server: TypeAlias = Any
+Server = Any
 """An RDS cluster, instance, or proxy, an Aurora DSQL cluster, or a secret."""
 
 _PORT: Final = 5432

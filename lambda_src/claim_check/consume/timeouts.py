@@ -11,7 +11,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.outcomes import LEFT_TO_NEW_OWNER, Outcome
 from claim_check.errors import ConsumeError, DeadlineExceeded, ErrorCode, LostLease, NoTurn
@@ -25,7 +25,7 @@ from claim_check.telemetry.message_log import MessageLog, Reason
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
 
-_Fail: TypeAlias = Callable[[Exception], Outcome]
+type _Fail = Callable[[Exception], Outcome]
 
 _SWITCH_SECONDS: Final = 0.000_05
 

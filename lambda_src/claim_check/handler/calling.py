@@ -13,7 +13,7 @@ from contextlib import nullcontext
 from contextvars import ContextVar
 from functools import partial, wraps
 from types import AsyncGeneratorType, FunctionType, GeneratorType, MethodType
-from typing import Any, Final, NamedTuple, TypeAlias, cast
+from typing import Any, Final, NamedTuple, cast
 
 from claim_check.errors import (
     ClaimMismatch,
@@ -62,7 +62,7 @@ _RETURNED_FAILURES: Final = (
     "why the message failed"
 )
 
-ExpectedClaim: TypeAlias = "Callable[[Envelope], Claim | Awaitable[Claim | None] | None]"
+type ExpectedClaim = Callable[[Envelope], Claim | Awaitable[Claim | None] | None]
 """A function that returns the claim that the application recorded for a message, or None if there isn't one."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.errors import InvalidSetting, LostLease
 from claim_check.handler.call_loop import Paused
@@ -16,10 +16,10 @@ from claim_check.payloads.room import StartOver
 if TYPE_CHECKING:
     from claim_check.handler.message import Message
 
-Middleware: TypeAlias = "Callable[[Message], AbstractContextManager[object]]"
+type Middleware = Callable[[Message], AbstractContextManager[object]]
 """A function that takes the message, and returns a context manager."""
 
-_Call: TypeAlias = "Callable[[Message, Any], object]"
+type _Call = Callable[[Message, Any], object]
 
 _RESTARTS: Final = (StartOver, Paused, LostRace, TransactionConflict, LostLease)
 """The library ends a call with these so that another can follow."""

@@ -9,12 +9,12 @@ from collections.abc import Callable, Sequence
 from enum import Enum
 from inspect import Parameter
 from types import SimpleNamespace
-from typing import Annotated, Any, Final, NamedTuple, NewType, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, NamedTuple, NewType, TypeVar
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.message import Message
 
-Fit: TypeAlias = Callable[[tuple[Any, ...]], Sequence[object]]
+type Fit = Callable[[tuple[Any, ...]], Sequence[object]]
 """Turns the arguments that the library has for a handler into those that the handler takes."""
 
 NAMES_OF_TX: Final = frozenset({"tx", "_tx", "transaction"})

@@ -9,12 +9,12 @@ from contextlib import suppress
 from functools import partial
 from operator import itemgetter
 from types import FunctionType, MethodType
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.parameters import NAMES_OF_TX, Fit, fit_by_annotations
 
-Handler: TypeAlias = Callable[[Any], object] | Callable[[Any, Any], object] | Callable[[Any, Any, Any], object]
+type Handler = Callable[[Any], object] | Callable[[Any, Any], object] | Callable[[Any, Any, Any], object]
 """A function that takes the message, its parsed payload, or both, and optionally a transaction."""
 
 HANDLE: Final = ("message", "tx")

@@ -10,7 +10,7 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from urllib.parse import unquote_plus
 
 from claim_check.errors import InvalidNotification, PermanentError
@@ -24,7 +24,7 @@ from claim_check.ingest.events import (
     Seen,
 )
 
-Parsed: TypeAlias = ObjectEvent | OtherEvent | PermanentError
+type Parsed = ObjectEvent | OtherEvent | PermanentError
 """One record of a message: an object event, some other event, or the error that prevented parsing it."""
 
 TEST_EVENT: Final = "s3:TestEvent"

@@ -10,10 +10,10 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import fields, is_dataclass
 from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-_Schema: TypeAlias = Mapping[str, Any]
-_Path: TypeAlias = list[str | int]
+type _Schema = Mapping[str, Any]
+type _Path = list[str | int]
 
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _OPEN_TYPES: Final = frozenset({"set", "frozenset", "any"})

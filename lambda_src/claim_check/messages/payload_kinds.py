@@ -11,7 +11,7 @@ import binascii
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, Final, NoReturn, TypeAlias
+from typing import Any, ClassVar, Final, NoReturn
 
 from claim_check.errors import InvalidEnvelope, UnsupportedVersion, UntrustedReference
 from claim_check.messages.json_fields import (
@@ -249,7 +249,7 @@ def required_etag(claim: Claim | UnverifiedClaim) -> str | None:
     return claim.etag
 
 
-Payload: TypeAlias = Inline | Claim | UnverifiedClaim
+type Payload = Inline | Claim | UnverifiedClaim
 """The forms that an envelope's payload can take."""
 
 

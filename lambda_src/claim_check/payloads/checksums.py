@@ -8,9 +8,9 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, Literal, Protocol, TypeAlias
+from typing import Final, Literal, Protocol
 
-Algorithm: TypeAlias = Literal["SHA256", "CRC64NVME", "CRC32C", "CRC32", "SHA512", "SHA1", "MD5"]
+type Algorithm = Literal["SHA256", "CRC64NVME", "CRC32C", "CRC32", "SHA512", "SHA1", "MD5"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import dataclasses
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
-Schema: TypeAlias = Mapping[str, Any]
+type Schema = Mapping[str, Any]
 
 NOT_FOR_PARSING: Final = frozenset(
     {"computed_fields", "config", "custom_error_context", "default", "expected", "members", "metadata", "serialization"}

@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import IO, Final, Literal, NoReturn, TypeAlias
+from typing import IO, Final, Literal, NoReturn
 
 from claim_check.messages.event import Content
 from claim_check.payloads.handover import borrowed, explaining_errors
@@ -23,14 +23,14 @@ from claim_check.payloads.sections import CHUNK_BYTES, Part, Section, check_size
 from claim_check.payloads.watched_files import WatchedFile
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
 
-Readable: TypeAlias = Content | Section | WatchedFile
+type Readable = Content | Section | WatchedFile
 """A payload as a caller passes it, or as `claim_check.payloads.handover.Handover` has captured it."""
 
-Step: TypeAlias = Literal["hash", "upload"]
-OnProgress: TypeAlias = Callable[[Step, int, int], object]
+type Step = Literal["hash", "upload"]
+type OnProgress = Callable[[Step, int, int], object]
 """A progress callback that takes the step, the bytes done, and the total. It runs on any thread and mustn't raise."""
 
-PartSize: TypeAlias = Callable[[int], int | None]
+type PartSize = Callable[[int], int | None]
 """A function from a payload's length to its part size in bytes, or to None for a single-request upload."""
 
 

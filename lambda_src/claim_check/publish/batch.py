@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import batched
-from typing import Final, TypeAlias
+from typing import Final
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, PublishError
 from claim_check.messages.event import Event, keep_id
@@ -34,7 +34,7 @@ WAVES_AHEAD: Final = 2
 _KEPT_BODY_LENGTH: Final = KIB
 """The longest payload that a generator's result keeps. That's about the size of the result itself."""
 
-OnBatchProgress: TypeAlias = Callable[[int, Step, int, int], object]
+type OnBatchProgress = Callable[[int, Step, int, int], object]
 """A `claim_check.payloads.source.OnProgress` callback with the event's index as an extra first argument."""
 
 

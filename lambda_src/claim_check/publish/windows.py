@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack
-from typing import Final, TypeAlias
+from typing import Final
 
 from claim_check.errors import ClaimCheckError
 from claim_check.messages.event import Event, require_own_content
@@ -17,7 +17,7 @@ WINDOW_BYTES: Final = 32 * MIB
 
 WINDOW_EVENTS: Final = 1000
 
-Window: TypeAlias = list[tuple[Event, Readable | ClaimCheckError]]
+type Window = list[tuple[Event, Readable | ClaimCheckError]]
 """A list of events, each paired with its payload or with the error from reading it."""
 
 

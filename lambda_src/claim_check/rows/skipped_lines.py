@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from itertools import islice
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from claim_check.errors import InvalidPayload
 from claim_check.payloads.file_format import FileFormat
@@ -15,7 +15,7 @@ from claim_check.rows.formats import Table
 from claim_check.rows.header import could_be_header, is_value
 from claim_check.rows.json_lines import JsonLinesTable
 
-_IsValid: TypeAlias = Callable[[Any], bool] | None
+type _IsValid = Callable[[Any], bool] | None
 """Says whether the model accepts a record. It's None if there is no model."""
 
 _COMPARED_OBJECTS: Final = 20

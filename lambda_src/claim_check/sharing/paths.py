@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from time import monotonic
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import NoTurn
 from claim_check.payloads.room import Paths, StartOver
@@ -41,7 +41,7 @@ _WAITING: Final = f"download: another message is using the same path, so these m
 _NO_TURN: Final = f"download: other messages used the same path for too long; this one will be redelivered. {_FIX}"
 _TAKEN_OVER: Final = f"download: an overdue handler may still be using the path that this message now takes. {_FIX}"
 
-_Version: TypeAlias = tuple[int, ...]
+type _Version = tuple[int, ...]
 
 _BEING_WRITTEN: Final[_Version] = (-1,)
 """Differs from every real version, because another handler's change to an incomplete file can't be ruled out."""

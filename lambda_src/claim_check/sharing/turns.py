@@ -21,7 +21,7 @@ from collections import deque
 from collections.abc import Callable
 from random import SystemRandom
 from time import monotonic, sleep, thread_time
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
@@ -170,9 +170,9 @@ _POLL_SECONDS: Final = 0.1
 _QUIET_SECONDS: Final = 60
 """After this long without a wait, messages are no longer considered to be taking turns."""
 
-Unlock: TypeAlias = Callable[[], None]
+type Unlock = Callable[[], None]
 
-TryLock: TypeAlias = Callable[[float], Unlock | None]
+type TryLock = Callable[[float], Unlock | None]
 """Locks out the consumer's other processes for at most the given seconds, or returns None if one has the lock."""
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import count
-from typing import Any, TypeAlias, get_args
+from typing import Any, get_args
 
 import psycopg
 import pytest
@@ -33,7 +33,7 @@ if EVERYTHING:
     PATHS += ("batch", "groups", "paused_load", "redriven_load")
 FAR_FUTURE = 1e10
 
-Watch: TypeAlias = Callable[[Faults], Database]
+type Watch = Callable[[Faults], Database]
 """Opens the database for a new process, whose exchanges with the server are calls of `faults`; ends the one before."""
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial, reduce, wraps
 from operator import or_
-from typing import Annotated, Any, ClassVar, Literal, NewType, Protocol, TypeAliasType
+from typing import Annotated, Any, ClassVar, Literal, NewType, Protocol
 
 import pytest
 from pydantic import AfterValidator, AliasPath, BaseModel, Field, RootModel, create_model, field_validator
@@ -275,7 +275,7 @@ def test_the_error_of_a_models_lazy_import_is_raised_when_it_loads(parameters, i
         routed(define(source, is_postponed=is_postponed))
 
 
-Quoted = TypeAliasType("Quoted", "Order | None")
+type Quoted = "Order | None"
 
 
 def test_an_alias_may_name_its_model_in_quotes():
@@ -394,9 +394,9 @@ Positive = model("Positive", cents=(int, Field(gt=0)))
 Paid = model("Paid", Entry, kind=(Literal["paid"], "paid"))
 Due = model("Due", Entry, kind=(Literal["due"], "due"))
 Many = model("Many", RootModel[list[Credited]])
-Posted = TypeAliasType("Posted", Credited | Debited)
-Nested = TypeAliasType("Nested", Posted | list["Nested"] | None)
-Renamed = TypeAliasType("Renamed", Posted)
+type Posted = Credited | Debited
+type Nested = Posted | list["Nested"] | None
+type Renamed = Posted
 Thread = model("Thread", replies=(list["Thread"], []))
 Topic = model("Topic", replies=(list["Topic"], []))
 

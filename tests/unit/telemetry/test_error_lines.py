@@ -9,7 +9,7 @@ import uuid
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 from aws_lambda_powertools import Logger
@@ -87,7 +87,7 @@ class Told(Fakes):
         }
 
 
-Make: TypeAlias = Callable[[Told], tuple[Handler, dict[str, Any]]]
+type Make = Callable[[Told], tuple[Handler, dict[str, Any]]]
 
 
 def talkative(message: Message, _: Transaction) -> None:

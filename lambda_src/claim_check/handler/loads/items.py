@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, is_dataclass
 from functools import partial
 from itertools import islice
-from typing import Any, Final, Protocol, TypeAlias, cast, runtime_checkable
+from typing import Any, Final, Protocol, cast, runtime_checkable
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.loads.digest import encode
@@ -67,7 +67,7 @@ class BatchSize:
         self._growth = _FAST_GROWTH  # slow growth would only win back that item
 
 
-_Row: TypeAlias = tuple[Any, str, int, str]
+type _Row = tuple[Any, str, int, str]
 """A row from ``message.rows()``: the item, its raw cells, its line number, and how its ambiguous cells were parsed."""
 
 MAX_BYTES: Final = MIB

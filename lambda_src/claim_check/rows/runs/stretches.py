@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from itertools import compress
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 MIN_RUN_ROWS: Final = 64
 """Fewer rows than this are read faster one by one."""
@@ -41,7 +41,7 @@ class Run:
         return Run(self.lines[positions], self.records[positions])
 
 
-Stretch: TypeAlias = Iterable[tuple[int, Any]]
+type Stretch = Iterable[tuple[int, Any]]
 """The line numbers and records of some rows: either a `Run`, or rows that have to be read one by one.
 
 The latter are read lazily, because reading a row can reject it or fail the file. Finish one stretch before the next.

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable
 from contextvars import ContextVar
 from http import HTTPStatus
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 _LOCAL_ORIGIN: Final = re.compile(
     rb"https?://(localhost|[\w.-]+\.(localhost|test)|127(\.\d+){3}|0\.0\.0\.0|\[::1\])(:\d+)?"
@@ -64,7 +64,7 @@ def add_event_versions(s3: Any, eventbridge: Any) -> None:
     eventbridge._dispatch_event = dispatch_with_version
 
 
-_Response: TypeAlias = tuple[int, dict[str, str], bytes]
+type _Response = tuple[int, dict[str, str], bytes]
 
 
 def read_ranges_of_versions(s3: Any) -> None:
@@ -120,7 +120,7 @@ def match_policies_as_aws(evaluator: Any) -> None:
 
 CALL_COUNTS: Final = "CallCounts"
 
-_Answer: TypeAlias = dict[str, Any]
+type _Answer = dict[str, Any]
 
 _COUNTS: Final[dict[str, Callable[[_Answer], dict[str, int]]]] = {
     "SendMessage": lambda _: {"NumberOfMessagesSent": 1},

@@ -5,7 +5,7 @@
 from collections.abc import Callable
 from contextvars import copy_context
 from http import HTTPStatus
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 
 def stub_traffic_shifting(provisioners: Any) -> None:
@@ -18,7 +18,7 @@ def stub_traffic_shifting(provisioners: Any) -> None:
         provisioners._RESOURCE_HANDLERS[kind] = {"create": lambda name, *_: (name, {}), "delete": lambda *_: None}
 
 
-_Provision: TypeAlias = Callable[..., tuple[str, dict[str, object]]]
+type _Provision = Callable[..., tuple[str, dict[str, object]]]
 
 
 def stub_networks(provisioners: Any, ec2: Any) -> None:
@@ -72,7 +72,7 @@ def delete_only_empty_buckets(provisioners: Any, s3: Any) -> None:
     }
 
 
-_Resource: TypeAlias = tuple[str, object]
+type _Resource = tuple[str, object]
 """A resource's physical ID and attributes."""
 
 

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
-from typing import TYPE_CHECKING, ClassVar, Final, Protocol, Self, TypeAlias, cast
+from typing import TYPE_CHECKING, ClassVar, Final, Protocol, Self, cast
 
 from botocore.exceptions import ClientError
 
@@ -137,7 +137,7 @@ class ArchiveSource:
         return {message.id for message in self._archive.remove(messages)}
 
 
-Visit: TypeAlias = Callable[[Source, Sequence[DeadLetteredMessage]], object]
+type Visit = Callable[[Source, Sequence[DeadLetteredMessage]], object]
 
 
 @dataclass(slots=True)

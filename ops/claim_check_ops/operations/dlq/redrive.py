@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, NamedTuple, Self, TypeAlias
+from typing import Final, NamedTuple, Self
 
 from claim_check_ops.operations.dlq.announcement import Announcement, Stopped
 from claim_check_ops.operations.dlq.order import order_warnings, out_of_order, with_waiting_groups
@@ -29,7 +29,7 @@ from claim_check_ops.operations.notes import Note
 
 DEFAULT_RATE: Final = 10.0
 
-Progress: TypeAlias = Callable[[int], AbstractContextManager[OnProgress]]
+type Progress = Callable[[int], AbstractContextManager[OnProgress]]
 """Wraps the sending of about this many messages."""
 
 

@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Container, Generator, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.errors import ClaimCheckError, ErrorCode
@@ -47,7 +47,7 @@ _SETTLE_SECONDS: Final = 30.0
 _CHECK_SECONDS: Final = 2.0
 SEND_RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 
-OnProgress: TypeAlias = Callable[[str, int, int], object]
+type OnProgress = Callable[[str, int, int], object]
 """Called with the current step, even while it waits, and the messages and payload bytes sent since the last call."""
 
 

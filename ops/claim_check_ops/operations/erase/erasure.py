@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import batched, chain, islice, product
-from typing import Any, Final, Literal, TypeAlias, get_args
+from typing import Any, Final, Literal, get_args
 from urllib.parse import urlsplit
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -52,7 +52,7 @@ _PREFIXES_PER_PAGE: Final = 50
 _READ_UNIT_BYTES: Final = 8192
 
 
-Store: TypeAlias = tuple[str, Iterator[int]]
+type Store = tuple[str, Iterator[int]]
 """A store's name, and an iterator that deletes one batch on each step and yields the number of items in it."""
 
 Kind = Literal["inbox", "outbox"]

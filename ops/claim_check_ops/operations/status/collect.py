@@ -15,7 +15,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Self, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Self, cast
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -77,7 +77,7 @@ if TYPE_CHECKING:
     from claim_check.spec.tables import InboxState, OutboxState
     from claim_check.sql.outbox import PostgresOutbox
 
-_Deployments: TypeAlias = Sequence[deployed.Component[Any]]
+type _Deployments = Sequence[deployed.Component[Any]]
 
 
 MAX_ENDPOINTS: Final = 20

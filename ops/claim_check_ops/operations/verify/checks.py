@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -23,7 +23,7 @@ _POLL_SECONDS: Final = 0.2
 _ACCOUNT: Final = re.compile(r"(?<!\d)\d{12}(?!\d)")
 
 
-Steps: TypeAlias = Iterator[str]
+type Steps = Iterator[str]
 """A check's generator. It yields the latest observed outcome, and returns when that outcome is final."""
 
 
