@@ -255,7 +255,7 @@ class Pipeline:
         queue = settings.ProducerSettings.from_environment(self.variables())
         with (
             mock.patch("claim_check.webhooks.handler.post", post),
-            mock.patch("claim_check.aws.secrets.secret", return_value="master"),
+            mock.patch("claim_check.aws.wiring.secret", return_value="master"),
         ):
             webhooks = wiring.webhooks(own, queue)
             self.handle(lambda message, _: webhooks.handle(message))

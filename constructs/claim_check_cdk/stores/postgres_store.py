@@ -5,13 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from itertools import product
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import quote
 
 from aws_cdk import Stack
+from aws_cdk import aws_dsql as dsql
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
+from aws_cdk import aws_rds as rds
+from aws_cdk import aws_secretsmanager as secretsmanager
 from constructs import Construct, IConstruct
 
 from claim_check_cdk.base.acknowledgements import default_policy
@@ -25,11 +28,6 @@ from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, Mista
 from claim_check_cdk.policies.grants import with_key
 from claim_check_cdk.policies.service_access import refuse_foreign
 from claim_check_cdk.stores.networks import FunctionNetwork
-
-if TYPE_CHECKING:  # Importing aws_rds takes 0.7 s, which apps without a database shouldn't pay.
-    from aws_cdk import aws_dsql as dsql
-    from aws_cdk import aws_rds as rds
-    from aws_cdk import aws_secretsmanager as secretsmanager
 
 DATABASE_CONTEXT: Final = "claim-check:database-secret"
 """The context key for a secret whose database replaces every store's. ``claim-check local up --postgres`` sets it."""
@@ -389,8 +387,6 @@ def _quoted(name: str | None) -> str:
 
 def _imported(stack: Stack, name: str) -> Server:
     """Import a secret by name, once per stack, so that several stores can share it."""
-    from aws_cdk import aws_secretsmanager as secretsmanager
-
     return stack.node.try_find_child(name) or secretsmanager.Secret.from_secret_name_v2(stack, name, name)
 
 
@@ -431,8 +427,6 @@ def _target_of(server: Server) -> Server:
     group = server.node.try_find_child("ProxyTargetGroup") if _is_proxy(server) else None
     if group is None:
         return server
-    from aws_cdk import aws_rds as rds  # An app that has a proxy has already paid for this import.
-
     identifiers = [*(group.db_cluster_identifiers or ()), *(group.db_instance_identifiers or ())]
     for construct in server.node.root.node.find_all():
         if isinstance(construct, rds.DatabaseClusterBase) and construct.cluster_identifier in identifiers:

@@ -15,14 +15,13 @@ from claim_check.aws.failures import code_of
 from claim_check.consume.redelivery import QueueLimits
 from claim_check.errors import InvalidSetting
 from claim_check.messages.delivery import is_fifo
+from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import receives_for_retries, retention_for_retries
 from claim_check.spec.limits import SQS_MAX_RECEIVE_COUNT
+from claim_check.telemetry import Telemetry
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
-
-    from claim_check.settings import ConsumerSettings
-    from claim_check.telemetry import Telemetry
 
 
 def read_limits(client: SQSClient, queue_url: str, telemetry: Telemetry, *, to_check: str) -> QueueLimits | None:

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import os
 from functools import cache
-from typing import TYPE_CHECKING
 
 from claim_check.aws import wiring
 from claim_check.settings import ProducerSettings, WebhookSettings
-
-if TYPE_CHECKING:
-    from claim_check.handler.message import Message
-    from claim_check.webhooks import Webhooks
+lazy from claim_check.handler.message import Message
+lazy from claim_check.webhooks import Webhooks
 
 
 def deliver(message: Message, _: object) -> None:

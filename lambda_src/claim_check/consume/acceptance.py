@@ -7,7 +7,7 @@ wrong media type.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.consume.outcomes import Reading
 from claim_check.consume.reasons import reason_of
@@ -19,16 +19,17 @@ from claim_check.errors import (
     UntrustedReference,
 )
 from claim_check.handler.calling import synchronous
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim, UnverifiedClaim
 from claim_check.runtime import Runtime
+from claim_check.settings import ConsumerSettings, ForeignMessages
 from claim_check.spec.object_keys import parse_object_key
-
-if TYPE_CHECKING:
-    from claim_check.foreign.decoder import Decoder, RawMessage, Translate
-    from claim_check.messages.delivery import Delivery
-    from claim_check.settings import ConsumerSettings, ForeignMessages
+lazy from claim_check.drops import notifications as drops
+lazy from claim_check.foreign import reading
+lazy from claim_check.foreign.decoder import Decoder, RawMessage, Translate, translator
+lazy from claim_check.foreign.reading import as_spelled
 
 _ADD_EVENT_TYPE: Final = "add it to the pipeline's event_types, deploy, and redrive"
 
@@ -62,8 +63,6 @@ def translator_for(decoder: Decoder | None, foreign: ForeignMessages | None) -> 
     """
     if decoder is None or foreign is None:
         return None
-    from claim_check.foreign.decoder import translator  # most consumers have no decoder
-
     call = synchronous(decoder)
 
     def decode_or_reject(message: RawMessage) -> Any:
@@ -89,8 +88,6 @@ def _refusal(error: Exception, decoder: Decoder) -> PermanentError:
 def _as_spelled(error: PermanentError, delivery: Delivery, settings: ConsumerSettings) -> PermanentError:
     if settings.foreign is None:
         return error
-    from claim_check.foreign.reading import as_spelled  # shortens the cold start of other consumers
-
     return as_spelled(error, delivery)
 
 
@@ -98,15 +95,11 @@ def _decode(
     delivery: Delivery, settings: ConsumerSettings, runtime: Runtime, translate: Translate | None
 ) -> Envelope | None:
     if settings.load_from:
-        from claim_check.drops import notifications as drops  # shortens the cold start of other consumers
-
         files = drops.files_in(delivery)
         if files is not None:
             return drops.read_file(files[0], settings.load_from) if len(files) == 1 else None
     if settings.foreign is None:
         return decode(delivery.body)
-    from claim_check.foreign import reading
-
     decoded = reading.read(delivery, settings.foreign, translate)
     if isinstance(decoded.envelope.payload, PinnedClaim):  # only `drops` checks a file's tenant and event ID
         raise UntrustedReference("payloadRef: points to a dropped file, but the message did not come from load_from")

@@ -10,11 +10,19 @@ import json
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.consume.outcomes import Outcome
 from claim_check.errors import ErrorCode, PublishError, Unavailable
-from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_fifo, json_attributes, reason_attributes
+from claim_check.messages.delivery import (
+    Delivery,
+    MessageAttribute,
+    MessageQueue,
+    OutgoingMessage,
+    is_fifo,
+    json_attributes,
+    reason_attributes,
+)
 from claim_check.messages.json_fields import format_time
 from claim_check.metrics import Metric
 from claim_check.spec.limits import KIB, SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
@@ -31,10 +39,6 @@ from claim_check.spec.wire_format import (
     REDRIVE_SKIPPED,
     RESERVED_ATTRIBUTES,
 )
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery, MessageQueue
-
 
 _NEVER_DROPPED: Final = RESERVED_ATTRIBUTES | FOREIGN_ATTRIBUTES | {ATTRIBUTE_NODE_POINTER}
 """Attributes that a consumer needs to decode a redriven copy."""

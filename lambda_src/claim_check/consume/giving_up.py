@@ -12,20 +12,21 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.consume.dead_lettering import not_dead_lettered
+from claim_check.consume.dead_lettering import DeadLetterSender, not_dead_lettered
 from claim_check.consume.outcomes import DEAD_LETTERED, DEFERRED_BRIEFLY, DUPLICATE, NOTHING_TO_DO, Outcome
+from claim_check.consume.redelivery import Delays, WaitLimits
 from claim_check.errors import ErrorCode, PermanentError, PublishError, Unavailable
+from claim_check.inbox import Inbox
 from claim_check.inbox.rows import storable_text
+from claim_check.messages.delivery import Delivery
 from claim_check.metrics import Metric
 from claim_check.telemetry.message_log import Reason
+lazy from claim_check.consume.attempt import Task
+lazy from claim_check.foreign.reading import record_of
+lazy from claim_check.inbox import InboxRow
 
-if TYPE_CHECKING:
-    from claim_check.consume.attempt import Task
-    from claim_check.consume.dead_lettering import DeadLetterSender
-    from claim_check.consume.redelivery import Delays, WaitLimits
+if TYPE_CHECKING:  # a field would resolve a lazy import, which adds 4% to a cold start
     from claim_check.foreign.decoder import Translate
-    from claim_check.inbox import Inbox, InboxRow
-    from claim_check.messages.delivery import Delivery
 
 _DEAD_LETTER_NEXT_TIME: Final = Outcome(None, hide_seconds=1)
 
@@ -106,8 +107,6 @@ class DeadLetter:
         """Return the decoder's result for a message, so that operators can see it in the DLQ."""
         if self.translate is None:
             return None
-        from claim_check.foreign.reading import record_of  # most consumers have no decoder
-
         return record_of(task.delivery, self.translate)
 
     def _not_sent(self, task: Task, error: Unavailable | PublishError) -> Outcome:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from claim_check.errors import (
     AccessDenied,
@@ -26,13 +26,10 @@ from claim_check.errors import (
     WorkerStopped,
 )
 from claim_check.handler.commit import ItemChanged, NoTimeAfterRace, Outraced
-from claim_check.inbox import Status
+from claim_check.inbox import InboxRow, Lease, Status
+from claim_check.runtime import Deadline
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.limits import MAX_RETRY_DELAY_SECONDS
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow, Lease
-    from claim_check.runtime import Deadline
 
 _REFUNDED_RACES: Final = 10
 """How often a message can lose to other writers without using an attempt. Their backoffs add up to over 15 minutes.

@@ -6,20 +6,18 @@ import math
 import threading
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from claim_check.consume.outcomes import Outcome, seconds_until
 from claim_check.inbox.rows import WAITED_TOO_OFTEN
+from claim_check.messages.delivery import Delivery
 from claim_check.metrics import Metric
+from claim_check.runtime import Runtime
+from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF, receive_count_for
 from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS, SQS_MAX_VISIBILITY_SECONDS, SQS_MIN_RETENTION_SECONDS
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.messages.delivery import Delivery
-    from claim_check.runtime import Runtime
-    from claim_check.settings import ConsumerSettings
-    from claim_check.telemetry.message_log import Reason
+lazy from claim_check.inbox import InboxRow
+lazy from claim_check.telemetry.message_log import Reason
 
 _FOR_AN_OUTAGE: Final = receive_count_for(DEFAULT_BACKOFF)
 _FOR_A_FIFO_QUEUE: Final = receive_count_for(DEFAULT_BACKOFF, attempts_ahead=DEFAULT_MAX_ATTEMPTS)

@@ -11,19 +11,17 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.consume.outcomes import LEFT_TO_NEW_OWNER, Outcome
 from claim_check.errors import ConsumeError, DeadlineExceeded, ErrorCode, LostLease, NoTurn
+from claim_check.messages.delivery import Delivery
 from claim_check.metrics import Metric
 from claim_check.private_apis.frames import frames_of, last_line, own_line, stack_of
 from claim_check.private_apis.own_code import OwnCode
 from claim_check.runtime import Deadline, Runtime
 from claim_check.spec.limits import STOP_SECONDS
 from claim_check.telemetry.message_log import MessageLog, Reason
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery
 
 type _Fail = Callable[[Exception], Outcome]
 

@@ -26,7 +26,7 @@ from claim_check.dead_letters.archive import (
     read_archived,
 )
 from claim_check.errors import AccessDenied, ArchiveRefused, MissingPayload, PublishError, ReadRefused
-from claim_check.messages.delivery import is_fifo
+from claim_check.messages.delivery import Delivery, is_fifo
 from claim_check.payloads.objects import ObjectExists
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.spec.object_keys import ARCHIVE_PREFIXES
@@ -34,7 +34,6 @@ from claim_check.spec.object_keys import ARCHIVE_PREFIXES
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
-    from claim_check.messages.delivery import Delivery
 
 PARALLEL_READS: Final = 16
 DELETE_KEYS: Final = 1000

@@ -12,10 +12,10 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.consume.dead_lettering import attribute_choices
-from claim_check.messages.delivery import OutgoingMessage, is_sqs_id, reason_attributes
+from claim_check.messages.delivery import Delivery, OutgoingMessage, is_sqs_id, reason_attributes
 from claim_check.messages.json_fields import format_time
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.spec.wire_format import (
@@ -27,9 +27,6 @@ from claim_check.spec.wire_format import (
     REDRIVE_RUN,
     REDRIVE_SKIPPED,
 )
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery
 
 _QUEUE_NAME: Final = re.compile(r"[\w-]{1,75}(\.fifo)?|[\w-]{76,80}|", re.ASCII)
 """Matches a valid SQS queue name, or the empty string that's recorded when the source queue isn't known."""

@@ -19,17 +19,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, replace
 from enum import Enum, auto
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, cast
 
+from claim_check.inbox import InboxRow
 from claim_check.inbox.rows import NEVER, replaced_key
 from claim_check.messages.dropped_files import identity_of
-from claim_check.messages.envelope import PINNED_FINGERPRINT
+from claim_check.messages.envelope import PINNED_FINGERPRINT, Envelope
 from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim
 from claim_check.spec import tables
-
-if TYPE_CHECKING:
-    from claim_check.inbox import Inbox, InboxRow
-    from claim_check.messages.envelope import Envelope
+lazy from claim_check.inbox import Inbox
 
 ReadRows = Callable[[Sequence[str]], Mapping[str, "InboxRow"]]
 

@@ -10,22 +10,20 @@ import json
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from claim_check.errors import InvalidEnvelope, PermanentError
 from claim_check.foreign.extended_client import is_marked, unwrapped
 from claim_check.ingest.events import ObjectEvent, OtherEvent
 from claim_check.ingest.notifications import TEST_EVENT, parse
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.dropped_files import claim_of, event_of
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document, is_pinned_reference
 from claim_check.messages.payload_kinds import PinnedClaim
+from claim_check.settings import DropLocation
 from claim_check.spec.media_types import media_type_of
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery
-    from claim_check.payloads.objects import StoredObject
-    from claim_check.settings import DropLocation
+lazy from claim_check.payloads.objects import StoredObject
 
 
 def files_in(delivery: Delivery) -> list[str] | None:

@@ -4,20 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading
 from claim_check.drops.notifications import files_in
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.dropped_files import is_compared_file
+from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import ComparedClaim
-
-if TYPE_CHECKING:
-    from claim_check.drops.repeated_uploads import RepeatedUploads
-    from claim_check.inbox import HeldLease
-    from claim_check.messages.delivery import Delivery
-    from claim_check.messages.envelope import Envelope
-    from claim_check.runtime import Deadline
-    from claim_check.telemetry import Telemetry
+from claim_check.runtime import Deadline
+from claim_check.telemetry import Telemetry
+lazy from claim_check.drops.repeated_uploads import RepeatedUploads
+lazy from claim_check.inbox import HeldLease
 
 
 class DropProcessor:

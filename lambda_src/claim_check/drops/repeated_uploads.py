@@ -19,7 +19,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from enum import Enum, auto
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from claim_check.consume.outcomes import Outcome, Reading, retried_after_backoff, seconds_until
 from claim_check.drops.file_rows import (
@@ -44,23 +44,18 @@ from claim_check.errors import (
     UnsupportedVersion,
 )
 from claim_check.handler.loads.progress import START_FILE_OVER
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.dropped_files import event_of, identity_of, location_of
-from claim_check.messages.envelope import PINNED_FINGERPRINT
+from claim_check.messages.envelope import PINNED_FINGERPRINT, Envelope
 from claim_check.messages.envelope_codec import encode
+from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.metrics import Metric
 from claim_check.payloads.objects import ObjectReader, StoredObject
-from claim_check.runtime import PerProcess
+from claim_check.runtime import PerProcess, Runtime
+from claim_check.settings import ConsumerSettings
 from claim_check.spec.stored_formats import is_of_load
 from claim_check.telemetry.message_log import MessageLog, Reason
-
-if TYPE_CHECKING:
-    from claim_check.inbox import Inbox, InboxReader, InboxRow
-    from claim_check.messages.delivery import Delivery
-    from claim_check.messages.envelope import Envelope
-    from claim_check.messages.payload_kinds import PinnedClaim
-    from claim_check.payloads.objects import StoredObject
-    from claim_check.runtime import Runtime
-    from claim_check.settings import ConsumerSettings
+lazy from claim_check.inbox import Inbox, InboxReader, InboxRow
 
 PLACEHOLDER_SECONDS: Final = 300
 """How long an empty file waits for its content. Mounted file systems create the object when a file is opened."""

@@ -15,6 +15,7 @@ from itertools import batched
 from typing import TYPE_CHECKING, Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
+lazy from boto3.dynamodb.types import TypeDeserializer, TypeSerializer
 
 from claim_check.aws.failures import code_of, credentials_fix, kind_of, status_of
 from claim_check.dynamodb.items import MAX_DIGITS, SAFE_INTEGER
@@ -22,6 +23,7 @@ from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ClaimCheckError, CommitFailed, ReadRefused, Unavailable
 from claim_check.runtime import PerProcess
 from claim_check.spec.tables import plain
+lazy from claim_check.dynamodb.rejected_writes import explain_rejection
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
@@ -114,8 +116,6 @@ def _serialized(value: object) -> object:  # noqa: PLR0911 - a case for each typ
             return {"L": [_serialized(element) for element in value]}
         case set() if all(isinstance(member, int | float | Decimal) for member in value):
             return {"NS": [_number_text(member) for member in value]}
-    from boto3.dynamodb.types import TypeSerializer
-
     return TypeSerializer().serialize(value)
 
 
@@ -151,8 +151,6 @@ def _deserialized(value: Any) -> object:  # noqa: PLR0911 - a case for each type
         return from_dynamodb(value["M"])
     if "L" in value:
         return [_deserialized(element) for element in value["L"]]
-    from boto3.dynamodb.types import TypeDeserializer
-
     return TypeDeserializer().deserialize(value)
 
 
@@ -428,8 +426,6 @@ def _key_schema(key: Mapping[str, Any]) -> str:
 
 
 def _rejected_write(error: ClientError | BotoCoreError, writes: Sequence[TableWrite], library_writes: int) -> str:
-    from claim_check.dynamodb.rejected_writes import explain_rejection  # shortens the cold start
-
     if not isinstance(error, ClientError):
         return ""
     response: Any = error.response

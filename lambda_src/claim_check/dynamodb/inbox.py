@@ -36,14 +36,15 @@ from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import InvalidEnvelope, ReadRefused
 from claim_check.inbox import Guard, InboxRow, Refused, Taken, WriteRefused, taken
 from claim_check.inbox.rows import DIGEST_MARK, ERASED, POSITION_MARK
+from claim_check.runtime import Deadline
 from claim_check.spec import tables
 from claim_check.spec.stored_formats import FORMER_INBOX_STATES, current_inbox_item, stored_names
 from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY, InboxState, plain
+lazy from claim_check.spec.state_settings import STATE_ATTRIBUTES
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
 
-    from claim_check.runtime import Deadline
 
 _IS_DEAD_LETTERED, _DEAD_LETTERED = tables.state_condition(":deadLettered", "DEAD_LETTERED", FORMER_INBOX_STATES)
 _IS_DEAD_LETTERING, _DEAD_LETTERING = tables.state_condition(":deadLettering", "DEAD_LETTERING", FORMER_INBOX_STATES)
@@ -194,8 +195,6 @@ class DynamoDbInbox:
         return {row.key: row for row in rows}
 
     def state_row(self, key: str) -> InboxRow | None:
-        from claim_check.spec.state_settings import STATE_ATTRIBUTES  # consumers don't need this import
-
         try:
             item = get_item(self._client, self._table, {PARTITION_KEY: key}, attributes=STATE_ATTRIBUTES)
         except ReadRefused as error:

@@ -7,13 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.handler.commit import SAME_ITEM
 from claim_check.messages.values import shown_name
-
-if TYPE_CHECKING:
-    from claim_check.dynamodb.writes import TableWrite
+lazy from claim_check.dynamodb.writes import TableWrite
 
 _INDEX_KEY_TYPE: Final = "an index key has the wrong type. Fix: pass the type that the index declares"
 

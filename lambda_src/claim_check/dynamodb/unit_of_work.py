@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import Any, Final, NoReturn
 
 from claim_check.dynamodb.writes import Attributes, Table, TableWrite, checked_write, condition_alone, size_of
 from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting, RetryLater, TransactionLimit, Unavailable
@@ -20,9 +20,7 @@ from claim_check.handler.unit_of_work import UnitOfWork, check_process, refuse
 from claim_check.private_apis.decorators import check_write
 from claim_check.runtime import Deadline, blocking_call
 from claim_check.spec.limits import TRANSACTION_MAX_BYTES, TRANSACTION_MAX_ITEMS
-
-if TYPE_CHECKING:
-    from claim_check.dynamodb.reads import ItemReader, Read
+lazy from claim_check.dynamodb.reads import ItemReader, Read
 
 _INBOX_ROW_BYTES: Final = 16 * 1024
 """The space reserved for the inbox row, which is part of every transaction."""
@@ -70,8 +68,6 @@ class DynamoDbUnit(UnitOfWork):
     # --- Reading ----------------------------------------------------------------------------------------------------
 
     def get(self, table: Table, key: Attributes) -> dict[str, Any] | None:
-        from claim_check.dynamodb.reads import Read  # imported late to shorten other handlers' cold starts
-
         self._check_open()
         if self._reader is None:
             raise InvalidSetting(_NO_READER)

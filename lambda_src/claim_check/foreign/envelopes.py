@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import InvalidEnvelope
 from claim_check.foreign import spellings
-from claim_check.foreign.extended_client import attribute_or_default
+from claim_check.foreign.extended_client import Received, attribute_or_default
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document
 from claim_check.messages.payload_kinds import is_compressed_reference
@@ -19,9 +19,6 @@ from claim_check.spec.wire_format import (
     COMPRESSED_ENVELOPE_VERSION,
     TEST_PREFIX,
 )
-
-if TYPE_CHECKING:
-    from claim_check.foreign.extended_client import Received
 
 QUOTED_TENANT: Final = "quotedTenantId"
 """The field for the tenant next to a `QuotedClaim`.

@@ -11,22 +11,20 @@ import json
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import InvalidEnvelope, UnsupportedVersion, UnverifiedPayload
 from claim_check.foreign import spellings
 from claim_check.foreign.envelopes import QUOTED_TENANT
 from claim_check.foreign.extended_client import POINTER_FIELDS, is_envelope, is_pointer, parsed, unwrapped
 from claim_check.foreign.spellings import BYTE_ORDER_MARK, Fields, member_text
+from claim_check.messages.delivery import Delivery, MessageAttribute
+from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import QUOTED_SHA256, payload_document, unknown_fields
 from claim_check.messages.json_fields import TEXT_MAX_LENGTH
 from claim_check.messages.payload_kinds import UNCOMPRESSED_LENGTH, Claim, Inline, PinnedClaim, inline_of
+from claim_check.settings import ForeignMessages
 from claim_check.spec.wire_format import ATTRIBUTE_CLAIM_CHECK, GZIP
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery, MessageAttribute
-    from claim_check.messages.envelope import Envelope
-    from claim_check.settings import ForeignMessages
 
 _REFERENCES: Final = ("payloadRef", "claim")
 _MARKS: Final = ("bucket", "key", "sha256")

@@ -16,7 +16,7 @@ import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import InvalidEnvelope, PermanentError
 from claim_check.foreign import extended_client
@@ -35,14 +35,12 @@ from claim_check.foreign.formats import (
     reference_in,
 )
 from claim_check.foreign.spellings import BYTE_ORDER_MARK, Fields
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document, to_document
+from claim_check.settings import ForeignMessages
 from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_NODE_POINTER, DECODED, ENVELOPE_VERSION
-
-if TYPE_CHECKING:
-    from claim_check.foreign.decoder import Translate
-    from claim_check.messages.delivery import Delivery
-    from claim_check.settings import ForeignMessages
+lazy from claim_check.foreign.decoder import Translate
 
 
 def read(delivery: Delivery, foreign: ForeignMessages, translate: Translate | None = None) -> Found:

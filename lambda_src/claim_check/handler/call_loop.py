@@ -14,7 +14,7 @@ A repeated call doesn't use up an attempt. The handler is called again in these 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import Final, NoReturn
 
 from claim_check.errors import ChecksumMismatch, ConsumeError, DeadlineExceeded, NoTurn, Unavailable
 from claim_check.handler.commit import (
@@ -28,13 +28,10 @@ from claim_check.handler.commit import (
 )
 from claim_check.inbox.rows import PAUSED
 from claim_check.payloads.room import StartOver
-from claim_check.runtime import blocking_call
+from claim_check.runtime import Runtime, blocking_call
 from claim_check.spec.backoff import Backoff
-
-if TYPE_CHECKING:
-    from claim_check.runtime import Runtime
-    from claim_check.sharing.permits import Permit
-    from claim_check.sharing.turns import Turn
+lazy from claim_check.sharing.permits import Permit
+lazy from claim_check.sharing.turns import Turn
 
 _LOSSES_BEFORE_TURN: Final = 3
 """A process has only one turn, so small groups of rivals, such as one order's events, are faster without it."""

@@ -34,6 +34,7 @@ from claim_check.private_apis.forgotten_awaits import watch_for_forgotten_awaits
 from claim_check.private_apis.futures import is_future, wait_for_futures_in
 from claim_check.private_apis.own_code import ROUTES
 from claim_check.runtime import Deadline
+lazy from claim_check.private_apis import event_loops
 
 _LOOKUPS: Final = "__claim_check_expects__"
 """The attribute that lists a handler's `expecting` functions, so that they can run before the payload is opened."""
@@ -343,8 +344,6 @@ def _finished(result: object, handler: Callable[..., Any], deadline: Deadline | 
     if result is None:
         return None
     if inspect.isawaitable(result):
-        from claim_check.private_apis import event_loops  # asyncio takes 70 ms to import
-
         return _finished(event_loops.run(result, handler, deadline), handler, deadline, in_iterators=in_iterators)
     awaitables = wait_for_futures_in(result, deadline, in_iterators=in_iterators)
     if is_future(result):

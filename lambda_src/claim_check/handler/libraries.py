@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from claim_check.handler.orm_writes import watching_handler
 from claim_check.private_apis.import_hooks import when_imported
 from claim_check.private_apis.log_keys import own_log_keys
+lazy from claim_check.private_apis import django_connections, sqlalchemy_engines
 
 
 @contextmanager
@@ -30,28 +31,20 @@ def adapting_libraries(effect_token: str | None = None) -> Iterator[None]:
 
 def _listen_to_sqlalchemy() -> None:
     if "sqlalchemy.engine" in sys.modules:  # a test's mock of the package has no submodules
-        from claim_check.private_apis import sqlalchemy_engines  # shortens other cold starts
-
         sqlalchemy_engines.listen()
 
 
 def _listen_to_django() -> None:
-    from claim_check.private_apis import django_connections  # shortens other cold starts
-
     django_connections.listen()
 
 
 def _prepare_django() -> set[object]:
     if "django.db" not in sys.modules:
         return set()
-    from claim_check.private_apis import django_connections  # shortens other cold starts
-
     return django_connections.begin_message()
 
 
 def close_django_connections(*, only_pooled: bool = False) -> None:
     """Close this thread's Django connections, or return them to their pool."""
     if "django.db" in sys.modules:
-        from claim_check.private_apis import django_connections  # shortens other cold starts
-
         django_connections.close_connections(only_pooled=only_pooled)

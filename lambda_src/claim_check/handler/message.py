@@ -4,29 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from copy import copy
+from datetime import datetime
 from io import TextIOWrapper
+from logging import Logger, LoggerAdapter
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, overload
+from typing import Any, Final, overload
 
 from claim_check.errors import InvalidSetting, PayloadTooLarge
 from claim_check.inbox.message_attributes import attributes_of
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim, Inline, UnverifiedClaim
 from claim_check.payloads import parsing
 from claim_check.payloads.verified_stream import VerifiedStream, open_stream, payload_of, read_rows
 from claim_check.runtime import Deadline
-from claim_check.telemetry.message_log import logger_for
-
-if TYPE_CHECKING:
-    from datetime import datetime
-    from logging import Logger, LoggerAdapter
-
-    from claim_check.messages.delivery import Delivery
-    from claim_check.messages.event import Content
-    from claim_check.payloads.file_format import FileFormat
-    from claim_check.rows.reader import Rows
-    from claim_check.telemetry.message_log import MessageLog
-
+from claim_check.telemetry.message_log import MessageLog, logger_for
+lazy from claim_check.messages.event import Content
+lazy from claim_check.payloads.file_format import FileFormat
+lazy from claim_check.rows.reader import Rows
 
 _ATTRIBUTES_NOT_KEPT: Final = (
     "message.attributes: not available in this rerun, because the event was completed before version 0.4 or they "

@@ -5,16 +5,14 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import InvalidSetting, LostLease
 from claim_check.handler.call_loop import Paused
 from claim_check.handler.calling import deciding_error
 from claim_check.handler.commit import LostRace, TransactionConflict
+from claim_check.handler.message import Message
 from claim_check.payloads.room import StartOver
-
-if TYPE_CHECKING:
-    from claim_check.handler.message import Message
 
 type Middleware = Callable[[Message], AbstractContextManager[object]]
 """A function that takes the message, and returns a context manager."""

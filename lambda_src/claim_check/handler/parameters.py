@@ -224,7 +224,7 @@ def _kind_of_class(kind: object) -> _Kind:
 def _parsing(wish: _Wish, name: str) -> Callable[[Any], object]:
     """Return how to parse a message for a parameter. The parser is built now, so that a mistake shows at load time."""
     try:
-        from claim_check.payloads.model_parsing import ModelOfEvent, Parser  # pydantic is optional
+        from claim_check.payloads.model_parsing import ModelOfEvent, Parser  # noqa: PLC0415 - needs pydantic
     except ImportError as error:
         raise InvalidSetting(_NO_PYDANTIC.format(name=name, parameter=wish.parameter.name)) from error
     try:

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from enum import Enum
+from typing import Any, Final
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.calling import HAS_MIDDLEWARE, blocking, check_claim, route_of
+from claim_check.handler.message import Message
 from claim_check.handler.middleware import Middleware, checked, inside
 from claim_check.handler.signatures import HANDLE
 from claim_check.messages.event import id_text
 from claim_check.private_apis.own_code import ROUTES
 from claim_check.spec.object_keys import is_name
-
-if TYPE_CHECKING:
-    from enum import Enum
-
-    from claim_check.handler.message import Message
 
 _NAME: Final = "1 to 128 letters, digits and . _ -"
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
+from claim_check.handler.unit_of_work import UnitOfWork
 from claim_check.private_apis.decorators import check_write
-
-if TYPE_CHECKING:
-    from claim_check.handler.unit_of_work import UnitOfWork
+lazy from claim_check.handler.loads.loads import Loads
 
 
 class BaseTransaction:
@@ -62,8 +61,6 @@ class BaseTransaction:
             Exception: Whatever ``apply`` raises for a batch of one item. The attempt fails even if you catch it,
                 although you can raise an error of your own instead.
         """
-        from claim_check.handler.loads.loads import Loads  # shortens the cold start of other handlers
-
         loads = Loads.of(self._unit)
         check_write(self._unit, loads.items, commits_itself=True)
         return loads.run(items, apply, size)

@@ -17,17 +17,15 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol
+from typing import Any, Final, NoReturn, Protocol
 
 from claim_check.errors import CommitFailed, InvalidSetting, PermanentError
 from claim_check.handler.commit import LostRace, is_interruption
 from claim_check.handler.outages import Outages
-
-if TYPE_CHECKING:
-    from claim_check.handler.loads.progress import Progress
-    from claim_check.handler.message import Message
-    from claim_check.runtime import Deadline
-    from claim_check.sharing.turns import Turn
+from claim_check.runtime import Deadline
+lazy from claim_check.handler.loads.progress import Progress
+lazy from claim_check.handler.message import Message
+lazy from claim_check.sharing.turns import Turn
 
 _OUTER_TRANSACTION: Final = (
     "the handler's transaction was used while tx.load() was applying a batch. Fix: use only the tx that "

@@ -18,19 +18,17 @@ import zlib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeGuard
+from typing import Any, Final, NamedTuple, TypeGuard
 
 from claim_check.errors import ConsumeError
 from claim_check.inbox.message_attributes import KEPT_FIELDS, attributes_of, kept_fields
 from claim_check.messages.delivery import Delivery, MessageAttribute
+from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode, from_document, to_document
 from claim_check.messages.json_fields import dump
 from claim_check.messages.payload_kinds import Inline
 from claim_check.spec.limits import KIB
 from claim_check.spec.wire_format import REPLACEMENT
-
-if TYPE_CHECKING:
-    from claim_check.messages.envelope import Envelope
 
 KEPT_MESSAGE_BYTES: Final = 2 * KIB
 """The longest message that a completed row keeps. A longer one would cost another DynamoDB write unit."""

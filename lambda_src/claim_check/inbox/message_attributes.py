@@ -9,9 +9,10 @@ import binascii
 import json
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from claim_check.messages.delivery import reason_attributes
+from claim_check.messages.delivery import Delivery, MessageAttribute, reason_attributes
+from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import unknown_fields
 from claim_check.spec.wire_format import (
     ATTRIBUTE_CLAIM_CHECK,
@@ -21,10 +22,7 @@ from claim_check.spec.wire_format import (
     ATTRIBUTE_TRACEPARENT,
     FOREIGN_ATTRIBUTES,
 )
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery, MessageAttribute
-    from claim_check.messages.envelope import Envelope
+lazy from claim_check.foreign.formats import beside_payload
 
 _KEPT: Final = "attr"
 """The JSON field that holds the attributes for a rerun. The name is short to keep the inbox row small."""
@@ -52,8 +50,6 @@ def attributes_of(delivery: Delivery, envelope: Envelope) -> dict[str, Any] | No
         return _merged(_restored(document) or {}, sent, envelope)
     if _is_envelope_of(document, envelope) and ATTRIBUTE_CLAIM_CHECK not in sent:
         return _merged(unknown_fields(document, envelope), sent, envelope)
-    from claim_check.foreign.formats import beside_payload  # shortens the usual cold start
-
     fields, inside_notification = beside_payload(delivery, envelope)
     return _merged(fields, sent | dict(inside_notification), envelope)
 

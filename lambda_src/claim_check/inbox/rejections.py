@@ -11,21 +11,18 @@ See docs/internals/protocol.md#before-the-gate.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from claim_check.errors import InvalidEnvelope
+from claim_check.errors import InvalidEnvelope, PermanentError
 from claim_check.inbox.kept_messages import encode_copy
 from claim_check.inbox.rows import WITHDRAWN, InboxRow, Status, storable_text
 from claim_check.inbox.store import Guard, InboxTable
+from claim_check.messages.delivery import Delivery
+from claim_check.messages.envelope import Envelope
+from claim_check.runtime import Runtime
 from claim_check.spec import tables
 from claim_check.spec.object_keys import id_hash, is_name
 from claim_check.spec.wire_format import ATTRIBUTE_TENANT_ID
-
-if TYPE_CHECKING:
-    from claim_check.errors import PermanentError
-    from claim_check.messages.delivery import Delivery
-    from claim_check.messages.envelope import Envelope
-    from claim_check.runtime import Runtime
 
 _OWNER: Final = "rejected"
 """Every record has the same owner, because a consumer can't read rows and must still be able to withdraw one."""

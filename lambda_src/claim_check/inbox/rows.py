@@ -12,19 +12,17 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass, replace
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from claim_check.errors import WAITING, ErrorCode, UnsupportedVersion
 from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES, KeptMessage, encode_copy, is_copy
+from claim_check.messages.delivery import Delivery
 from claim_check.messages.dropped_files import FILE_ID_PREFIX
+from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Inline
 from claim_check.spec import tables
 from claim_check.spec.limits import KIB
 from claim_check.spec.tables import InboxState, unknown_state
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery
-    from claim_check.messages.envelope import Envelope
 
 UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 """States in which the consumer still has work to do."""

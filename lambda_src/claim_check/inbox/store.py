@@ -9,14 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from claim_check.inbox.rows import InboxRow
 from claim_check.spec.tables import InboxState
-
-if TYPE_CHECKING:
-    from claim_check.runtime import Deadline
-    from claim_check.sharing.turns import Unlock
+lazy from claim_check.runtime import Deadline
+lazy from claim_check.sharing.turns import Unlock
 
 
 @dataclass(frozen=True, slots=True)

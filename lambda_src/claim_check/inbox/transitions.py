@@ -20,7 +20,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
 from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
@@ -42,18 +42,15 @@ from claim_check.inbox.rows import (
     replaced_key,
 )
 from claim_check.inbox.store import Guard, InboxTable, Taken, WriteRefused
+from claim_check.messages.delivery import Delivery
+from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import ComparedClaim, Inline
-from claim_check.runtime import Retry, Runtime
+from claim_check.runtime import Deadline, Retry, Runtime
 from claim_check.spec import tables
 from claim_check.spec.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS
 from claim_check.spec.stored_formats import former_dead_letter_key
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery
-    from claim_check.messages.envelope import Envelope
-    from claim_check.runtime import Deadline
-    from claim_check.sharing.turns import TryLock
-    from claim_check.spec.tables import InboxState
+from claim_check.spec.tables import InboxState
+lazy from claim_check.sharing.turns import TryLock
 
 _TOKEN_LENGTH: Final = 32
 

@@ -11,25 +11,20 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from claim_check.errors import AccessDenied, Unavailable
 from claim_check.ingest.events import Seen, same_second
-from claim_check.ingest.ledger import unknown_state_of
+from claim_check.ingest.ledger import LedgerRow, LedgerTable, unknown_state_of
 from claim_check.ingest.notifications import synthetic
-from claim_check.messages.delivery import OutgoingMessage, SendResult, is_fifo
+from claim_check.messages.delivery import MessageQueue, OutgoingMessage, SendResult, is_fifo
 from claim_check.metrics import Metric
 from claim_check.reconciliation.runs import Checkpoint, MemoryCheckpoint, Reconciliation, Run
-from claim_check.runtime import Retry
+from claim_check.runtime import Retry, Runtime
 from claim_check.spec import object_keys
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
-
-if TYPE_CHECKING:
-    from claim_check.ingest.ledger import LedgerRow, LedgerTable
-    from claim_check.messages.delivery import MessageQueue
-    from claim_check.payloads.objects import ListedObject, ObjectListing, ObjectReader
-    from claim_check.runtime import Runtime
-    from claim_check.settings import KeyFilter, ReconciliationSettings
+lazy from claim_check.payloads.objects import ListedObject, ObjectListing, ObjectReader
+lazy from claim_check.settings import KeyFilter, ReconciliationSettings
 
 SETTLE_SECONDS: Final = 60.0
 """How long an object must stay missing before it's reported, because its delete event may still be on its way."""

@@ -26,6 +26,7 @@ from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import CommitFailed
 from claim_check.inbox import WriteRefused
 from claim_check.ingest.ledger import LedgerRefused, LedgerRow
+from claim_check.runtime import Deadline
 from claim_check.spec import tables
 from claim_check.spec.stored_formats import former_failure_count
 from claim_check.spec.tables import LEDGER_ONLY, PARTITION_KEY, SORT_KEY, TTL
@@ -33,7 +34,6 @@ from claim_check.spec.tables import LEDGER_ONLY, PARTITION_KEY, SORT_KEY, TTL
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
 
-    from claim_check.runtime import Deadline
 
 _PAGE_ROWS: Final = 500
 """How many rows from each partition are held in memory at once."""

@@ -9,21 +9,17 @@ import hashlib
 import json
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Final, cast
+from datetime import datetime
+from typing import Final, cast
 
 from claim_check.errors import PermanentError, UntrustedReference
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document, header
 from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim, UnverifiedClaim
-from claim_check.settings import DEDUPLICATING_MODES
+from claim_check.settings import DEDUPLICATING_MODES, DropLocation, OncePer
 from claim_check.spec.media_types import media_type_of
 from claim_check.spec.wire_format import REPLACEMENT
-
-if TYPE_CHECKING:
-    from datetime import datetime
-
-    from claim_check.messages.delivery import Delivery
-    from claim_check.settings import DropLocation, OncePer
+lazy from claim_check.messages.delivery import Delivery
 
 FILE_ID_PREFIX: Final = "file-"
 

@@ -92,7 +92,7 @@ class SeenFile:
 def is_open_for_writing(file: os.stat_result) -> bool | None:
     """Return whether this process has a file open for writing, or None if the system can't tell, as on Windows."""
     try:
-        import fcntl  # not available on Windows
+        import fcntl  # noqa: PLC0415 - Windows lacks it
 
         descriptors = os.listdir(_DESCRIPTORS)  # noqa: PTH208 - only the names are needed, and there can be thousands
     except ImportError, OSError:

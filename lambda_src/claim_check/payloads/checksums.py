@@ -10,6 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, Literal, Protocol
 
+lazy import anycrc
+
 type Algorithm = Literal["SHA256", "CRC64NVME", "CRC32C", "CRC32", "SHA512", "SHA1", "MD5"]
 
 
@@ -35,8 +37,6 @@ def running(algorithm: Algorithm) -> Running:
 
 class _Crc:
     def __init__(self, model: str, size: int) -> None:
-        import anycrc  # shortens the cold start: the library's own payloads have a SHA-256
-
         self._model = anycrc.Model(model)
         self._size = size
         self._value: int = self._model.calc(b"")

@@ -20,17 +20,16 @@ from __future__ import annotations
 
 import zlib
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+
+lazy from isal import isal_zlib
 
 from claim_check.errors import ChecksumMismatch
 from claim_check.messages.payload_kinds import Claim
-from claim_check.payloads.objects import can_idle
+from claim_check.payloads.objects import ByteStream, OpenedObject, StoredObject, can_idle
 from claim_check.spec.limits import KIB
 from claim_check.spec.object_keys import METADATA_SHA256
 from claim_check.spec.wire_format import GZIP
-
-if TYPE_CHECKING:
-    from claim_check.payloads.objects import ByteStream, OpenedObject, StoredObject
 
 METADATA_COMPRESSION: Final = "compression"
 """The metadata key that marks a compressed object. `METADATA_SHA256` is always the uncompressed payload's hash."""
@@ -135,8 +134,6 @@ class _GzipBody:
 
     def _choose_decompressor(self, first_input: bytes) -> None:
         if self._has_own_metadata and first_input.startswith(_OWN_HEADER):
-            from isal import isal_zlib  # most payloads aren't compressed
-
             self._library = isal_zlib
         self._decompressor = self._library.decompressobj(GZIP_WINDOW_BITS)
 

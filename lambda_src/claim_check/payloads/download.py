@@ -7,17 +7,14 @@ import io
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.errors import ChecksumMismatch, Unavailable
 from claim_check.messages.payload_kinds import BytesInline, Inline
 from claim_check.payloads import checksums
-from claim_check.payloads.objects import can_idle
+from claim_check.payloads.checksums import Checksum
+from claim_check.payloads.objects import ByteStream, can_idle
 from claim_check.spec.limits import MIB
-
-if TYPE_CHECKING:
-    from claim_check.payloads.checksums import Checksum
-    from claim_check.payloads.objects import ByteStream
 
 CHUNK_BYTES: Final = 1024 * 1024
 """The largest single read from a body. It limits the memory that a reader needs."""

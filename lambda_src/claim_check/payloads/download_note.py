@@ -166,7 +166,7 @@ def _delete_noted(content: bytes, folder: Path) -> None:
 
 def _lock(folder: Path, *, is_shared: bool) -> int:
     """Lock the folder until `_unlock` is called with the result. Raise `OSError` instead of waiting."""
-    import fcntl  # Windows has none
+    import fcntl  # noqa: PLC0415 - Windows lacks it
 
     descriptor = os.open(folder, os.O_RDONLY)
     try:
@@ -178,7 +178,7 @@ def _lock(folder: Path, *, is_shared: bool) -> int:
 
 
 def _unlock(descriptor: int) -> None:
-    import fcntl  # Windows has none
+    import fcntl  # noqa: PLC0415 - Windows lacks it
 
     fcntl.flock(descriptor, fcntl.LOCK_UN)  # closing isn't enough if a forked child shares the descriptor
     os.close(descriptor)

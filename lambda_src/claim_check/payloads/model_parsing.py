@@ -10,7 +10,7 @@ from contextlib import suppress
 from decimal import Decimal
 from functools import cached_property, lru_cache, partial
 from sys import getsizeof
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import SchemaValidator, core_schema
@@ -22,9 +22,7 @@ from claim_check.payloads.model_checks import require_validation
 from claim_check.payloads.model_unions import ModelUnion
 from claim_check.payloads.nested import NOT_FOR_PARSING, Schema, attributes_of, fields_in, leaves_of, schemas_in
 from claim_check.spec.limits import MIB
-
-if TYPE_CHECKING:
-    from claim_check.payloads.payload import Payload
+lazy from claim_check.payloads.payload import Payload
 
 _FACTORS: Final = (2, 96)
 """The minimum and the usual maximum bytes of memory for each payload byte, used before the content is known."""

@@ -9,13 +9,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.errors import Unavailable
 from claim_check.spec.limits import KIB
-
-if TYPE_CHECKING:
-    from claim_check.payloads.objects import ByteStream
+lazy from claim_check.payloads.objects import ByteStream
 
 MAX_RESUMES: Final = 3
 """How many consecutive requests may break without returning data. A stream that makes progress can always resume."""

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
+lazy from pathlib import Path
 
 from claim_check.errors import ConsumeError
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from claim_check.payloads.download_note import DownloadNote
+lazy from claim_check.payloads.download_note import DownloadNote
 
 
 class Amount(NamedTuple):

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import InvalidSetting, PublishError, Unavailable, UntrustedReference
 from claim_check.messages.event import Content, Event, Id, guess_content_type, id_text
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.decompression import payload_body
 from claim_check.payloads.download import Download
+from claim_check.payloads.objects import ByteStream, ObjectStore
 from claim_check.payloads.payload import Payload, verified
 from claim_check.payloads.source import opened
 from claim_check.payloads.verified_stream import VerifiedStream, open_stream
@@ -18,10 +19,8 @@ from claim_check.payloads.writer import PayloadWriter
 from claim_check.private_apis.credential_errors import credential_errors_as
 from claim_check.spec.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
 from claim_check.spec.wire_format import Compression
-
-if TYPE_CHECKING:
-    from claim_check.messages.envelope import Envelope
-    from claim_check.payloads.objects import ByteStream, ObjectStore
+lazy from claim_check.messages.envelope import Envelope
+lazy from claim_check.payloads.records import envelope_in
 
 EVENT_TYPE: Final = "Payload"
 """The event type used in the object keys of payloads that don't belong to an event."""
@@ -61,7 +60,7 @@ class PayloadStore:
                 "boto3_session: cannot be combined with objects, which has its own connection. Fix: pass only one"
             )
         if objects is None:
-            from claim_check.aws.wiring import payload_objects  # boto3 is needed only for this default
+            from claim_check.aws.wiring import payload_objects  # noqa: PLC0415 - closes a cycle
 
             objects = payload_objects(boto3_session)
         self.bucket = bucket
@@ -164,8 +163,6 @@ class PayloadStore:
             MissingPayload, AccessDenied, Unavailable: S3 didn't return the object, or the temporary file doesn't fit.
             TypeError: ``record`` isn't one SQS message.
         """
-        from claim_check.payloads.records import envelope_in  # shortens the cold start of those who only put and open
-
         envelope = envelope_in(record)
         if tenant_id is not None and envelope.tenant_id != id_text(tenant_id):
             raise UntrustedReference("tenantId: belongs to another tenant")

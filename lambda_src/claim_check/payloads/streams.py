@@ -18,6 +18,7 @@ from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import BinaryIO, Final, cast
+lazy from http.client import HTTPResponse
 
 from claim_check.errors import InvalidEvent, PublishError
 from claim_check.payloads.sections import CHUNK_BYTES, check_size
@@ -186,8 +187,6 @@ def _download_position(stream: BinaryIO) -> int:
 
     The count comes from the Content-Length header, because `http.client` doesn't report a position.
     """
-    from http.client import HTTPResponse  # slow to import, and most payloads aren't streams
-
     if not isinstance(stream, HTTPResponse):
         return 0
     unread = getattr(stream, "length", None)
@@ -200,8 +199,6 @@ def _download_position(stream: BinaryIO) -> int:
 
 def _check_download(stream: BinaryIO) -> None:
     """Raise if a server sent less than its Content-Length, which `http.client` reports as an ordinary EOF."""
-    from http.client import HTTPResponse  # slow to import, and most payloads aren't streams
-
     for layer in layers_of(stream):
         if isinstance(layer, HTTPResponse) and layer.isclosed() and layer.length:
             raise PublishError(f"payload: the download ended {layer.length} bytes early. Fix: {OPEN_AGAIN}")

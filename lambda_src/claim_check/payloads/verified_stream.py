@@ -8,20 +8,22 @@ import os
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self, overload
+lazy import logging
 
 from claim_check.errors import InvalidSetting
 from claim_check.payloads import parsing, text
+from claim_check.payloads.checksums import Checksum
 from claim_check.payloads.download import CHUNK_BYTES, Download
+from claim_check.payloads.objects import ByteStream
 from claim_check.payloads.payload import Payload
 from claim_check.spec.limits import KIB
+lazy from claim_check.payloads.file_format import FileFormat
+lazy from claim_check.rows.reader import Rows
+lazy from claim_check.rows.text_file import TextFile
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
-    from claim_check.payloads.checksums import Checksum
-    from claim_check.payloads.file_format import FileFormat
-    from claim_check.payloads.objects import ByteStream
-    from claim_check.rows.reader import Rows
 
 _BUFFER_BYTES: Final = 128 * KIB
 
@@ -109,12 +111,12 @@ class VerifiedStream(io.BufferedReader):
     def parse[Model](self, model: type[Model]) -> Model:
         """Parse the whole payload as JSON and validate it with pydantic. See `Message.parse`."""
         try:
-            from pydantic import TypeAdapter  # noqa: F401 - pydantic 1 lacks it
+            from pydantic import TypeAdapter  # noqa: F401, PLC0415 - pydantic 1 lacks it
         except ImportError as error:
             raise InvalidSetting(
                 "parse() needs pydantic 2. Fix: add pydantic to your handler's requirements"
             ) from error
-        from claim_check.payloads import model_parsing  # shortens the cold start
+        from claim_check.payloads import model_parsing  # noqa: PLC0415 - needs pydantic
 
         result: Model = model_parsing.read_model(self._payload, model)
         return result
@@ -168,15 +170,10 @@ def read_rows[Model](
     warn: Callable[[str], None],
 ) -> Rows[Any]:
     """Implement `Message.rows`. ``warn`` is called with a warning if the values depend on a guess about the format."""
-    from claim_check.rows.reader import Rows  # shortens the cold start of other handlers
-    from claim_check.rows.text_file import TextFile
-
     return Rows(partial(TextFile, payload, lambda: _Cursor(payload)), model, max_rejects, file_format, warn)
 
 
 def _log_warning(warning: str) -> None:
-    import logging  # shortens the cold start
-
     logging.getLogger("claim_check.rows").warning(warning)
 
 

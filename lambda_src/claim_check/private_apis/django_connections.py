@@ -68,7 +68,7 @@ def _request_health_checks(own: list[Any]) -> None:
 @cache
 def listen() -> None:
     """Watch each connection that's opened from now on."""
-    from django.db.backends.signals import connection_created  # optional, and already imported by the application
+    from django.db.backends.signals import connection_created  # noqa: PLC0415 - optional
 
     if sys.modules["django"].VERSION >= _WITH_HEALTH_CHECKS:
         connection_created.connect(_watch)

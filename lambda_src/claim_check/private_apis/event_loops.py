@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from claim_check.errors import DeadlineExceeded, InvalidSetting
@@ -17,9 +17,7 @@ from claim_check.handler.unit_of_work import refuse
 from claim_check.private_apis.futures import pending_tasks_in
 from claim_check.private_apis.own_code import OwnCode
 from claim_check.private_apis.shared_loop import BLOCKED_SECONDS, CLOSING, Borrower, is_task
-
-if TYPE_CHECKING:
-    from claim_check.runtime import Deadline
+from claim_check.runtime import Deadline
 
 _WAKE_SECONDS: Final = 0.1
 """How often to check the deadline, because a worker can change it at any time."""

@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import cache
 from types import CoroutineType, FrameType
 from typing import Any, Final
+lazy from opcode import opname
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.unit_of_work import is_current_tx, refuse
@@ -41,7 +42,5 @@ def _takes_current_transaction(frame: FrameType | None) -> bool:
 
 def _discards_result_of_call(frame: FrameType) -> bool:
     """Tell such a statement from right code that drops a coroutine, as a task does that's canceled in time."""
-    from opcode import opname  # rarely needed
-
     names = [opname[code] for code in frame.f_code.co_code[: frame.f_lasti + 1 : 2] if opname[code] != "CACHE"]
     return names[-1] == "POP_TOP" and names[-2].startswith("CALL")

@@ -8,14 +8,11 @@ from collections import deque
 from collections.abc import KeysView, Sequence, ValuesView
 from contextlib import suppress
 from types import GeneratorType
-from typing import TYPE_CHECKING, Any, Final, TypeGuard
+from typing import Any, Final, TypeGuard
+lazy from concurrent.futures import CancelledError, Future
 
 from claim_check.errors import InvalidSetting
-
-if TYPE_CHECKING:
-    from concurrent.futures import Future
-
-    from claim_check.runtime import Deadline
+lazy from claim_check.runtime import Deadline
 
 _WAKE_SECONDS: Final = 0.1
 """How often to check the deadline while waiting, because a worker can change it at any time."""
@@ -125,8 +122,6 @@ def _wait(futures: Sequence[Future[object]], deadline: Deadline | None) -> None:
     Raises:
         DeadlineExceeded: Time ran out. The futures that hadn't started are canceled.
     """
-    from concurrent.futures import CancelledError  # the handler has already imported the module
-
     try:
         for future in futures:
             while not future.done():

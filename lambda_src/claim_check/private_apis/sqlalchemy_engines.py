@@ -28,8 +28,8 @@ def listen() -> None:
 
 @cache
 def _listen_once() -> None:
-    from sqlalchemy import event  # optional, and already imported by the application
-    from sqlalchemy.engine import Connection, Engine
+    from sqlalchemy import event  # noqa: PLC0415 - optional
+    from sqlalchemy.engine import Connection, Engine  # noqa: PLC0415 - optional
 
     event.listen(Engine, "before_cursor_execute", _execute)
     if hasattr(Connection, "get_transaction"):  # SQLAlchemy 1.3 doesn't have it

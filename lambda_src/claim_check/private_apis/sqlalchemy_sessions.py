@@ -88,7 +88,7 @@ def _is_modified(session: Any, instance: object) -> bool:
 
 @cache
 def _listen_once() -> None:
-    from sqlalchemy import event, orm  # optional, but the application has already imported it
+    from sqlalchemy import event, orm  # noqa: PLC0415 - optional
 
     for name in ("after_transaction_create", "after_attach"):
         event.listen(orm.Session, name, _note)

@@ -7,13 +7,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import asyncio
 
 from claim_check.errors import PublishError
-
-if TYPE_CHECKING:
-    from claim_check.messages.event import Event
-    from claim_check.payloads.source import OnProgress, Step
+lazy from claim_check.messages.event import Event
+lazy from claim_check.payloads.source import OnProgress, Step
 
 
 async def read_in_thread[Result](
@@ -25,8 +23,6 @@ async def read_in_thread[Result](
     waits until ``read`` has stopped. Without that wait, a retry would start wherever the thread had left the file's
     position, and publish only part of the file.
     """
-    import asyncio  # takes 70 ms to import, which synchronous callers shouldn't pay
-
     canceled = threading.Event()
 
     def check_not_canceled() -> None:

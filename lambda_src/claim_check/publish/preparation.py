@@ -40,6 +40,7 @@ from claim_check.spec.wire_format import (
     ordinary_domain_ref,
 )
 from claim_check.telemetry import span, trace_context
+lazy from claim_check.foreign import extended_client
 
 SMALL_BYTES: Final = 16 * KIB
 """The largest inline payload that is prepared on the calling thread instead of in the pool."""
@@ -203,19 +204,14 @@ class Preparation:
         text = payload_source.json_text(source, draft.event.content_type, self.inline_limit, is_json=is_json)
         if text is None:
             return None
-        if self.wire_format != "claim-check":
-            from claim_check.foreign import extended_client  # most producers use the default format
-
-            if not extended_client.fits_inline(text):
-                return None
+        if self.wire_format != "claim-check" and not extended_client.fits_inline(text):
+            return None
         prepared = self.message(draft, Inline(content_type=draft.event.content_type, body=text))
         return prepared if self.size(prepared) <= self.inline_limit else None
 
     def _prepare_claim(self, draft: Draft, source: PayloadSource) -> Prepared:
         self.check_size(self.message(draft, self._expected_claim(draft, source.content_length)), CLAIM_SLACK_BYTES)
         if self.wire_format != "claim-check":
-            from claim_check.foreign import extended_client  # most producers use the default format
-
             extended_client.check_text(source)
             source = replace(source, compressible=False)
         self.runtime.telemetry.log("debug", "storing the payload", messageId=draft.message_id)
@@ -249,8 +245,6 @@ class Preparation:
         if self.wire_format == "claim-check":
             body = encode(envelope)
         else:
-            from claim_check.foreign import extended_client  # most producers use the default format
-
             body, marks = extended_client.encode(envelope, legacy=self.wire_format == "extended-client-legacy")
         texts = {ATTRIBUTE_EVENT_TYPE: event.event_type, ATTRIBUTE_TENANT_ID: event.tenant_id, **event.attributes}
         room = SQS_MAX_ATTRIBUTES - 1 - len(texts) - len(marks)  # one is reserved for a dead-letter reason

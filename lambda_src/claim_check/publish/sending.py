@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from claim_check.errors import PublishError, Unavailable
 from claim_check.messages.delivery import MessageSender, OutgoingMessage, SendResult
-
-if TYPE_CHECKING:
-    from claim_check.runtime import Retry, Runtime
+lazy from claim_check.runtime import Retry, Runtime
 
 
 def send_all(

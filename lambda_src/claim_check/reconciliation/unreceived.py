@@ -8,16 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from claim_check.errors import AccessDenied, Unavailable
 from claim_check.inbox import InboxRow
-from claim_check.payloads.objects import event_id_of
-
-if TYPE_CHECKING:
-    from claim_check.outbox.rows import OutboxRow
-    from claim_check.payloads.objects import ListedObject, ObjectReader
-    from claim_check.spec.object_keys import KeyParts
+from claim_check.payloads.objects import ListedObject, ObjectReader, event_id_of
+from claim_check.spec.object_keys import KeyParts
+lazy from claim_check.outbox.rows import OutboxRow
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from sys import getsizeof
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from claim_check.errors import InvalidPayload, PayloadTooLarge
 from claim_check.spec.limits import MIB
-
-if TYPE_CHECKING:
-    from claim_check.payloads.payload import Payload
+lazy from claim_check.payloads.payload import Payload
 
 _REJECTS_SHOWN: Final = 5
 _SHOWN_CHARACTERS: Final = 400

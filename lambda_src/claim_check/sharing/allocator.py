@@ -87,7 +87,7 @@ def _trim() -> None:
 @cache
 def _glibc() -> CDLL | None:
     try:
-        from ctypes import CDLL  # small payloads never need it
+        from ctypes import CDLL  # noqa: PLC0415 - a Python build can lack it
 
         library = CDLL("libc.so.6")
     except ImportError, OSError:

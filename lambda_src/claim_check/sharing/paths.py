@@ -21,14 +21,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from time import monotonic
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.errors import NoTurn
 from claim_check.payloads.room import Paths, StartOver
 from claim_check.runtime import PerProcess, blocking_call
-
-if TYPE_CHECKING:
-    from claim_check.sharing.turns import Turn
+lazy from claim_check.sharing.turns import Turn
 
 _WAIT_SECONDS: Final = 5.0
 _WAIT_SHARE: Final = 0.1

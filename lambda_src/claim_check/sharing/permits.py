@@ -16,20 +16,17 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.errors import NoTurn, PayloadTooLarge
 from claim_check.payloads.download_note import DownloadNote, delete_leftovers
 from claim_check.payloads.room import Amount, Room, StartOver
-from claim_check.runtime import PerProcess, blocking_call
+from claim_check.runtime import Deadline, PerProcess, blocking_call
 from claim_check.sharing import allocator
 from claim_check.sharing.paths import ReservedPaths
 from claim_check.sharing.turns import Line, TryLock, Turn
 from claim_check.spec.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYTES, MIB
-
-if TYPE_CHECKING:
-    from claim_check.runtime import Deadline
-    from claim_check.settings import ConsumerSettings, IngestSettings
+lazy from claim_check.settings import ConsumerSettings, IngestSettings
 
 current_permit: Final[ContextVar[Permit]] = ContextVar("current_permit")
 """The permit of the message that's being handled."""

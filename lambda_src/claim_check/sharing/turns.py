@@ -21,11 +21,9 @@ from collections import deque
 from collections.abc import Callable
 from random import SystemRandom
 from time import monotonic, sleep, thread_time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from claim_check.runtime import Deadline
-
+lazy from claim_check.runtime import Deadline
 
 _RECENT_CALLS: Final = 10
 

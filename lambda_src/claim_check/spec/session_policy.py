@@ -8,12 +8,10 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.spec.object_keys import tenant_prefix
-
-if TYPE_CHECKING:
-    from claim_check.settings import DropLocation, ForeignMessages
+lazy from claim_check.settings import DropLocation, ForeignMessages
 
 MAX_POLICY_CHARACTERS: Final = 2048
 """The longest session policy that STS accepts."""

@@ -7,14 +7,12 @@ import threading
 import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import psycopg
 
 from claim_check.errors import Unavailable
-
-if TYPE_CHECKING:
-    from claim_check.sql.database import Connection
+lazy from claim_check.sql.database import Connection
 
 MISSING: Final = b"""
 SELECT name FROM unnest(%s::text[]) AS wanted (name)

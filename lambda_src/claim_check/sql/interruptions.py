@@ -8,16 +8,13 @@ from __future__ import annotations
 
 import math
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import psycopg
 
 from claim_check.errors import ConsumeError, DeadlineExceeded
 from claim_check.handler.commit import CommitUnavailable, Deadlock, TransactionConflict
-from claim_check.sql.database import CONFLICTS, code_of, is_lost, is_outage
-
-if TYPE_CHECKING:
-    from claim_check.sql.database import Connection
+from claim_check.sql.database import CONFLICTS, Connection, code_of, is_lost, is_outage
 
 _OVERDUE: Final = frozenset({"57014", "25P03", "25P04"})
 """The SQLSTATEs for a statement or transaction that timed out."""

@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from threading import Lock, Thread
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.runtime import PerProcess
-
-if TYPE_CHECKING:
-    from claim_check.sql.database import Connection, Database
+lazy from claim_check.sql.database import Connection, Database
 
 _IS_BLOCKED: Final = "SELECT bool_or(cardinality(pg_blocking_pids(pid)) > 0) FROM pg_stat_activity WHERE {}"
 """Returns NULL if no session matches. Unlike ``wait_event``, everything that it reads is visible to every role."""

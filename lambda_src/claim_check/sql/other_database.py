@@ -12,13 +12,12 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeGuard
+from typing import Any, Final, NamedTuple, TypeGuard
+lazy import asyncio
 
 from claim_check.errors import InvalidEvent
 from claim_check.sql.database import Address, Database, OwnDatabase
-
-if TYPE_CHECKING:
-    from claim_check.sql.application import JoinedAsync, Rows
+lazy from claim_check.sql.application import JoinedAsync, Rows
 
 IDENTITY: Final = "SELECT current_database()::text, (1000000 * extract(epoch FROM pg_postmaster_start_time()))::bigint"
 """A server's start time needs no privileges, and also tells it from its clones, which share its system identifier."""
@@ -54,8 +53,6 @@ def check_database(database: Database, address: Address, execute: Callable[[str,
 
 async def check_database_async(database: Database, tx: JoinedAsync) -> None:
     """Raise `InvalidEvent` if an asynchronous transaction isn't in ``database``."""
-    import asyncio  # only asynchronous applications need it
-
     address = tx.address
     if _must_compare(database, address):
         if own := await asyncio.to_thread(_identity_to_compare, database, address, await tx.execute(_TIMEOUTS, {})):

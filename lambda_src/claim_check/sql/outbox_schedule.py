@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.outbox.rows import PORTION
-from claim_check.sql.database import to_time
-
-if TYPE_CHECKING:
-    from claim_check.sql.database import Database
+from claim_check.sql.database import Database, to_time
 
 INDEX_EXISTS: Final = """
 SELECT 1 FROM pg_index WHERE indexrelid = to_regclass('claim_check.outbox_scheduled') AND indisvalid

@@ -7,13 +7,11 @@ Destinations take turns, each with its oldest rows first. Without the indexes th
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import ReadRefused
 from claim_check.sql.indexes import MISSING
-
-if TYPE_CHECKING:
-    from claim_check.sql.database import Database
+lazy from claim_check.sql.database import Database
 
 MAX_GROUPS: Final = 1000
 """The most groups with pending rows that a search visits. Each group costs about as much as reading ten rows."""

@@ -21,18 +21,15 @@ after ``SET LOCAL``. It leaves nothing to discard, so only the path is restored.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 
 import psycopg
 from psycopg.pq import Escaping
 from psycopg.sql import SQL, Literal
 
-from claim_check.sql.database import OwnDatabase, is_rds_proxy, row_cursor
+from claim_check.sql.database import Connection, Database, OwnDatabase, is_rds_proxy, row_cursor
 from claim_check.sql.statements import may_change_session, names_reset_by
-
-if TYPE_CHECKING:
-    from claim_check.sql.database import Connection, Database
 
 _DISCARD_OBJECTS: Final = (b"close all", b"unlisten *", b"deallocate all")
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial
 from threading import Lock
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -21,15 +21,11 @@ from claim_check.handler.unit_of_work import UnitOfWork, check_process
 from claim_check.private_apis.decorators import check_write
 from claim_check.private_apis.psycopg_statements import check_statement_hook
 from claim_check.private_apis.sqlalchemy_sessions import Sessions
-from claim_check.runtime import blocking_call
-from claim_check.sql.database import code_of, is_outage, one_round_trip
+from claim_check.runtime import Deadline, blocking_call
+from claim_check.sql.database import Connection, Database, code_of, is_outage, one_round_trip
 from claim_check.sql.handler_connection import CONSUMER_COMMITS, RETURNED, HandlerConnection, JoinedConnection
 from claim_check.sql.interruptions import error_for, is_conflict_or_timeout
 from claim_check.sql.transaction_state import TransactionState
-
-if TYPE_CHECKING:
-    from claim_check.runtime import Deadline
-    from claim_check.sql.database import Connection, Database
 
 _TRANSACTION_TIMEOUT: Final = 17_00_00
 """The first server version that supports ``transaction_timeout``."""

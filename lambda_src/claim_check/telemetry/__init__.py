@@ -5,14 +5,11 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Final, Literal, Protocol
+from typing import Final, Literal, Protocol
+lazy import logging
 
 from claim_check.metrics import Metric
-
-if TYPE_CHECKING:
-    import logging
-
-    from claim_check.messages.delivery import Delivery
+lazy from claim_check.messages.delivery import Delivery
 
 Level = Literal["debug", "info", "warning", "error"]
 
@@ -176,7 +173,7 @@ def span(
     if _OPENTELEMETRY not in sys.modules:
         return nullcontext()
 
-    from claim_check.telemetry import tracing  # OpenTelemetry is optional
+    from claim_check.telemetry import tracing  # noqa: PLC0415 - needs OpenTelemetry
 
     return tracing.span(name, queue=queue, count=count, received=received)
 
@@ -184,7 +181,7 @@ def span(
 def trace_error(error_type: str) -> None:
     """Mark the current span as failed."""
     if _OPENTELEMETRY in sys.modules:
-        from claim_check.telemetry import tracing  # OpenTelemetry is optional
+        from claim_check.telemetry import tracing  # noqa: PLC0415 - needs OpenTelemetry
 
         tracing.fail(error_type)
 
@@ -194,6 +191,6 @@ def trace_context() -> Mapping[str, str]:
     if _OPENTELEMETRY not in sys.modules:
         return {}
 
-    from claim_check.telemetry import tracing  # OpenTelemetry is optional
+    from claim_check.telemetry import tracing  # noqa: PLC0415 - needs OpenTelemetry
 
     return tracing.context()

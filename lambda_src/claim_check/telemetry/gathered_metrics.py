@@ -17,14 +17,12 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy import logging
 
 from claim_check.metrics import Metric
 from claim_check.runtime import PerProcess
 from claim_check.telemetry import Level, Telemetry
-
-if TYPE_CHECKING:
-    import logging
 
 GATHER_SECONDS: Final = 5.0
 """The longest that metrics are buffered outside Lambda. A killed process loses at most this many seconds of them."""

@@ -6,16 +6,13 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import LostLease, WorkerStopped
 from claim_check.metrics import Metric
-from claim_check.telemetry import allowed, trace_error
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery
-    from claim_check.messages.envelope import Envelope
-    from claim_check.telemetry import Level, Telemetry
+from claim_check.telemetry import Level, Telemetry, allowed, trace_error
+lazy from claim_check.messages.delivery import Delivery
+lazy from claim_check.messages.envelope import Envelope
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,16 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from opentelemetry import trace
 from opentelemetry.trace import Link, SpanContext, SpanKind, StatusCode, TraceFlags
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from claim_check.errors import is_wait
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery
+lazy from claim_check.messages.delivery import Delivery
 
 _W3C: Final = TraceContextTextMapPropagator()
 _X_RAY_IDS: Final = re.compile("1-([0-9a-f]{8})-([0-9a-f]{24}) ([0-9a-f]{16})")

@@ -5,13 +5,9 @@ from __future__ import annotations
 import itertools
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from claim_check.runtime import Runtime
-from claim_check.telemetry import Silent
-
-if TYPE_CHECKING:
-    from claim_check.telemetry import Telemetry
+from claim_check.telemetry import Silent, Telemetry
 
 START = 1_783_332_930.0
 """The default start time, 2026-07-06T10:15:30Z."""

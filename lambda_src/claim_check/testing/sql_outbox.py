@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
+from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
 from claim_check.sql import Connection
 from claim_check.sql.database import OwnDatabase
 from claim_check.sql.migrations import migrate
-
-if TYPE_CHECKING:
-    from claim_check.messages.envelope import Envelope
 
 _BODIES = b"SELECT body FROM claim_check.outbox WHERE starts_with(key, %s) ORDER BY staged_at, key"
 _DELAYED = (

@@ -18,15 +18,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.spec.limits import SQS_MAX_RECEIVE_COUNT
-from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS
-from claim_check.webhooks.https import TIMEOUT, TIMEOUT_SECONDS
-
-if TYPE_CHECKING:
-    from claim_check.webhooks.endpoints import Endpoint, EndpointTable
-    from claim_check.webhooks.https import Answer
+from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS, Endpoint, EndpointTable
+from claim_check.webhooks.https import TIMEOUT, TIMEOUT_SECONDS, Answer
 
 MAX_PAUSE_SECONDS: Final = 120.0
 """The longest that a delivery waits at a time for a paused endpoint, unless its retry period is very long."""

@@ -16,17 +16,15 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.foreign.extended_client import parsed
 from claim_check.messages.event import AcceptedEvent, Event, is_content_type
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.source import is_json_type
 from claim_check.spec.wire_format import ENDPOINT, STORED, is_webhook_delivery
-
-if TYPE_CHECKING:
-    from claim_check.handler.message import Message
-    from claim_check.webhooks.endpoints import Endpoint
+lazy from claim_check.handler.message import Message
+lazy from claim_check.webhooks.endpoints import Endpoint
 
 _MARKERS: Final = frozenset({ENDPOINT, STORED})
 _ESCAPE: Final = "~"

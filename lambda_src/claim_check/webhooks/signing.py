@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import base64
 import hmac
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from claim_check.webhooks.endpoints import Endpoint
+lazy from claim_check.webhooks.endpoints import Endpoint
 
 
 def signing_secrets(secrets: str, endpoint: Endpoint) -> list[str]:

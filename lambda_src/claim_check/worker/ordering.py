@@ -7,13 +7,10 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
-
-if TYPE_CHECKING:
-    from claim_check.worker.record import Record
-
+lazy from claim_check.worker.record import Record
 
 MAX_POLLERS: Final = 8
 """The most concurrent polls. Each receives about 500 messages a second, so eight are more than a process can handle."""

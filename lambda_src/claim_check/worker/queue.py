@@ -6,19 +6,16 @@ import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.errors import ReceiveRefused, Unavailable
-from claim_check.messages.delivery import VisibilityChange, is_fifo, queue_name
+from claim_check.messages.delivery import Delivery, MessageQueue, VisibilityChange, is_fifo, queue_name
 from claim_check.spec.backoff import Backoff
 from claim_check.spec.limits import SQS_LONG_POLL_SECONDS, SQS_MAX_BATCH_ENTRIES
-
-if TYPE_CHECKING:
-    from claim_check.messages.delivery import Delivery, MessageQueue
-    from claim_check.runtime import Runtime
-    from claim_check.telemetry import Telemetry
-    from claim_check.worker.ordering import Poll, Schedule
-    from claim_check.worker.record import Batch
+lazy from claim_check.runtime import Runtime
+lazy from claim_check.telemetry import Telemetry
+lazy from claim_check.worker.ordering import Poll, Schedule
+lazy from claim_check.worker.record import Batch
 
 RECEIVE_BACKOFF: Final = Backoff(base=1.0, cap=30.0)
 ATTEMPT_SECONDS: Final = 240

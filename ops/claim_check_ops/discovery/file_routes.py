@@ -8,17 +8,14 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check.settings import KeyFilter
+from claim_check.settings import DropLocation, KeyFilter
 from claim_check_ops.shell import aws
 from claim_check_ops.shell.suggestions import suggest_aws
-
-if TYPE_CHECKING:
-    from claim_check.settings import DropLocation
 
 _NAMED_TENANTS: Final = 3
 

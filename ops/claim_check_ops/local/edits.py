@@ -15,15 +15,13 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from botocore.exceptions import ClientError
 
 from claim_check_ops.local.inside.saved_code import SOURCES, Stamp, saved_files, stamps
 from claim_check_ops.shell.aws import listed
-
-if TYPE_CHECKING:
-    from claim_check_ops.local.embedded_aws import EmbeddedAws
+lazy from claim_check_ops.local.embedded_aws import EmbeddedAws
 
 _DEPLOYMENT_INPUT: Final = re.compile(r"cdk\.json|pyproject\.toml|.*\.lock|.*requirements.*\.txt")
 _TEST: Final = re.compile(r"test_.*|.*_test\.py|conftest\.py")

@@ -8,16 +8,14 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.telemetry.tracebacks import folded_traceback
 from claim_check_ops.local.inside.handler_logging import OWN_LOCATION
 from claim_check_ops.local.waiting import repeating
 from claim_check_ops.shell.aws import event_source_mappings
-
-if TYPE_CHECKING:
-    from claim_check_ops.local.edits import Edits
-    from claim_check_ops.local.embedded_aws import EmbeddedAws
+lazy from claim_check_ops.local.edits import Edits
+lazy from claim_check_ops.local.embedded_aws import EmbeddedAws
 
 _EVERY_SECONDS: Final = 2
 _RUNTIME_LINES: Final = ("START RequestId", "END RequestId", "REPORT RequestId")

@@ -18,6 +18,7 @@ from claim_check_ops.local.inside.answers import CALL_COUNTS
 from claim_check_ops.local.isolation import replace_environment
 from claim_check_ops.local.waiting import repeating
 from claim_check_ops.shell.aws import event_source_mappings, find_queue, listed
+lazy from claim_check_ops.ui.server import serve
 
 _EVERY_SECONDS: Final = 5
 _DELETED: Final = {Metric.NEW: 1, Metric.REDRIVEN: 1, Metric.RETRIED: -1, Metric.DEFERRED: -1}
@@ -39,8 +40,6 @@ def monitored(aws: EmbeddedAws) -> Iterator[str]:
 
     During the block, this process's AWS calls go to the emulator.
     """
-    from claim_check_ops.ui.server import serve  # other commands don't need Flask
-
     before = dict(os.environ)
     _use(aws.process_environment())  # first, because removing a variable crashes a thread that's creating a client
     try:

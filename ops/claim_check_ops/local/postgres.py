@@ -17,6 +17,8 @@ from urllib.parse import parse_qs, urlsplit
 from claim_check_ops.local.embedded_aws import EmbeddedAws
 from claim_check_ops.local.installation import EmbeddedAwsError, ServerPackage, cache_folder
 from claim_check_ops.local.server import HOST, free_port
+lazy from claim_check.sql import connecting as postgres
+lazy from claim_check.sql.migrations import migrate
 
 SECRET: Final = "local-postgres"  # noqa: S105 - the name of a secret, not its value
 """The name of the secret that holds the database credentials."""
@@ -105,9 +107,6 @@ def local_database(aws: EmbeddedAws) -> Iterator[str]:
 
     The emulator's Secrets Manager gets the credentials, in the format that RDS uses.
     """
-    from claim_check.sql import connecting as postgres  # slow to import, and only needed with --postgres
-    from claim_check.sql.migrations import migrate
-
     os.environ.pop("PGHOSTADDR", None)  # it would redirect connections to a tunnel
     with EmbeddedPostgres() as server:
         with closing(postgres.database(server.url)) as made:

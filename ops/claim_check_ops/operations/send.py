@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import EventTooLarge, InvalidEvent, Overtaken, PublishError
 from claim_check.messages.event import Event
@@ -19,12 +19,10 @@ from claim_check.payloads.wrappers import can_seek
 from claim_check.publish.sender import Published, Unpublished
 from claim_check.settings import ProducerSettings
 from claim_check.spec.limits import MIB
+from claim_check.states.event_state import EventState
 from claim_check_ops.discovery.catalog import Catalog
-
-if TYPE_CHECKING:
-    from claim_check.publish.batch import OnBatchProgress
-    from claim_check.publish.producer import Producer
-    from claim_check.states.event_state import EventState
+lazy from claim_check.publish.batch import OnBatchProgress
+lazy from claim_check.publish.producer import Producer
 
 STDIN: Final = "-"
 BATCHED_BYTES: Final = 8 * MIB

@@ -8,11 +8,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from claim_check.aws import wiring
 from claim_check.errors import ErrorCode, ReadRefused, Unavailable
-from claim_check.inbox import Status
+from claim_check.inbox import InboxStore, Status
 from claim_check.inbox.rows import PAUSED, RERUN
 from claim_check.messages.event import Event
 from claim_check.publish.sender import Published
@@ -31,9 +31,6 @@ from claim_check_ops.discovery.start_check import CannotStart, StartCheck, as_in
 from claim_check_ops.operations.events.attempts import Baseline
 from claim_check_ops.operations.status.causes import recorded_error
 from claim_check_ops.shell.text import counted
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxStore
 
 _QUEUE_URL = ProducerSettings.variable("queue_url")
 _POLL_SECONDS = 0.25

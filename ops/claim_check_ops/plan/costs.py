@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, SQS_MAX_BATCH_ENTRIES
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, MONTH_SECONDS
-
-if TYPE_CHECKING:
-    from claim_check_ops.plan.workload import Workload
-
+lazy from claim_check_ops.plan.workload import Workload
 
 _LEAST_SHARE: Final = 0.01
 """The smallest saving that is worth listing, as a fraction of the total cost."""

@@ -6,17 +6,14 @@ import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.spec.limits import DAY_SECONDS, DEFAULT_RETENTION_SECONDS
 from claim_check.spec.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, INDEX_WRITES, MAX_CONCURRENCY, MOST_CONCURRENCY
 from claim_check_ops.shell.text import format_duration
-
-if TYPE_CHECKING:
-    from claim_check_ops.plan.workload import Workload
-
+lazy from claim_check_ops.plan.workload import Workload
 
 _INDEX_WRITE_UNITS: Final[int] = OPEN_SHARDS * AWS["quotas"]["DynamoDB writes to a partition"]
 _TABLE_WRITE_UNITS: Final = 40_000

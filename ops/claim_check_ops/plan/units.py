@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.aws.s3 import ranges_from_bytes
 from claim_check.dynamodb.message_compression import WRITE_UNIT_BYTES
@@ -16,9 +16,7 @@ from claim_check.spec.limits import (
     part_bytes,
 )
 from claim_check_ops.plan import assumptions as assumed
-
-if TYPE_CHECKING:
-    from claim_check_ops.plan.workload import Workload
+lazy from claim_check_ops.plan.workload import Workload
 
 _CALLS_AFTER_RECEIVE: Final = 2
 """For each batch, the consumer shortens the visibility timeout, and Lambda deletes the messages."""

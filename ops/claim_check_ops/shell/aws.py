@@ -11,6 +11,7 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import TYPE_CHECKING, Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
+from botocore.session import Session
 
 from claim_check.aws.account import account_and_region, fix_in_shell, is_not_found
 from claim_check.aws.failures import code_of, kind_of
@@ -21,7 +22,6 @@ from claim_check.private_apis.credential_errors import is_expiry
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
 
 if TYPE_CHECKING:
-    from botocore.session import Session
     from mypy_boto3_sqs import SQSClient
 
 _QUOTED_REQUEST: Final = re.compile(

@@ -12,19 +12,17 @@ import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from multiprocessing.process import BaseProcess
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from urllib.request import getproxies
 
 import typer
 
 from claim_check.errors import DeadlineExceeded, InvalidSetting
 from claim_check_ops.shell.signals import stopped_by_signals
 from claim_check_ops.shell.terminal import FAILED, exit_codes
-
-if TYPE_CHECKING:
-    from multiprocessing.process import BaseProcess
-
-    from claim_check.worker.loop import Worker
+lazy from claim_check.worker.loop import Worker
 
 _ALIVE_SECONDS: Final = 60
 _CHECK_SECONDS: Final = 0.25
@@ -199,8 +197,6 @@ def _join_or_kill(processes: Sequence[BaseProcess], seconds: float) -> None:
 def _export_proxies_before_fork() -> None:
     """Keep the children from asking macOS for its proxies, which crashes a forked process (python/cpython#105912)."""
     if sys.platform == "darwin":
-        from urllib.request import getproxies  # slow to import
-
         for scheme, address in (getproxies() or {"no": "localhost"}).items():
             os.environ.setdefault(f"{scheme}_proxy", address)
 

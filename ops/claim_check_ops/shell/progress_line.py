@@ -106,7 +106,7 @@ class ProgressLine:
 def _is_reading_secret(console: Console) -> bool:
     """Return whether the terminal's echo is off. botocore asks for a new MFA code whenever its credentials expire."""
     if sys.platform != "win32" and console.file.isatty():
-        import termios  # Windows doesn't have it
+        import termios  # noqa: PLC0415 - Windows lacks it
 
         with suppress(termios.error, OSError):
             _, _, _, local_modes, *_ = termios.tcgetattr(console.file)

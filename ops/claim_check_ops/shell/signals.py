@@ -11,10 +11,9 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from multiprocessing.process import BaseProcess
 from types import FrameType
-from typing import TYPE_CHECKING, Any, Final
-
-if TYPE_CHECKING:
-    from multiprocessing.context import DefaultContext
+from typing import Any, Final
+lazy from multiprocessing.context import DefaultContext
+lazy from multiprocessing.pool import Pool
 
 _TERMINATE_SECONDS: Final = 0.1
 
@@ -62,8 +61,6 @@ def terminable_pools() -> Iterator[None]:
     Don't restore SIGTERM's default in forked children instead. A signal to the whole process group, as systemd sends,
     would then end them during the grace period, and their handler could commit a partial result.
     """
-    from multiprocessing.pool import Pool  # only a worker needs it
-
     before = vars(Pool)["Process"]
     Pool.Process = staticmethod(_pool_process)  # type: ignore[assignment]  # Pool has no hook for this
     try:

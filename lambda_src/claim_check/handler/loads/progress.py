@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
 
 from claim_check.errors import InvalidPayload, InvalidSetting, WorkerStopped
 from claim_check.handler.call_loop import CallLoop, Paused
 from claim_check.handler.commit import is_interruption
 from claim_check.inbox.rows import Position
+from claim_check.runtime import Deadline
 from claim_check.spec.stored_formats import is_of_load
-
-if TYPE_CHECKING:
-    from claim_check.runtime import Deadline
-    from claim_check.telemetry.message_log import MessageLog
+from claim_check.telemetry.message_log import MessageLog
 
 PAUSE_SECONDS: Final = 2.0
 """A load pauses when the time left is less than this plus twice the duration of its slowest batch."""

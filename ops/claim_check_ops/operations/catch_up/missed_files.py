@@ -27,17 +27,18 @@ from claim_check.drops.file_rows import (
 from claim_check.drops.notifications import claim_of_stored, is_folder
 from claim_check.drops.repeated_uploads import why_not_replaced
 from claim_check.errors import AccessDenied, InvalidSetting, LostLease, Unavailable
-from claim_check.inbox import Status
+from claim_check.inbox import Inbox, InboxReader, InboxRow, Status
 from claim_check.inbox.rows import NEVER
-from claim_check.messages.delivery import OutgoingMessage
+from claim_check.messages.delivery import MessageSender, OutgoingMessage
 from claim_check.messages.dropped_files import event_of
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
 from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim
+from claim_check.payloads.objects import ObjectReader
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.sending import send_all
-from claim_check.runtime import Retry
-from claim_check.settings import DEDUPLICATING_MODES
+from claim_check.runtime import Retry, Runtime
+from claim_check.settings import DEDUPLICATING_MODES, ConsumerSettings, DropLocation
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS
 from claim_check_ops.operations.catch_up.wording import BadStart, Risk
@@ -46,11 +47,6 @@ from claim_check_ops.operations.notes import Note
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
-    from claim_check.inbox import Inbox, InboxReader, InboxRow
-    from claim_check.messages.delivery import MessageSender
-    from claim_check.payloads.objects import ObjectReader
-    from claim_check.runtime import Runtime
-    from claim_check.settings import ConsumerSettings, DropLocation
 
 State = Literal["missed", "loaded", "unfinished", "tooOld", "overwritten", "skipped", "changed", "archived"]
 """A file's state, according to the inbox.

@@ -9,13 +9,13 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from claim_check.aws.session import shared
-from claim_check.drops.file_rows import row_key
+from claim_check.drops.file_rows import KnownFile, row_key
 from claim_check.errors import ErrorCode
-from claim_check.inbox import Status
-from claim_check.settings import DEDUPLICATING_MODES
+from claim_check.inbox import InboxRow, InboxStore, Status
+from claim_check.settings import DEDUPLICATING_MODES, ConsumerSettings
 from claim_check.spec.tables import dead_letter_keys
 from claim_check_ops.operations.dlq.inbox_copies import why_no_copy
 from claim_check_ops.operations.dlq.ingests import NoRows
@@ -24,7 +24,7 @@ from claim_check_ops.operations.dlq.uploads import once_per_of, verdict_on
 from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.advice import committed_items, how_to_finish
-from claim_check_ops.operations.events.dead_letters import COMPLETED
+from claim_check_ops.operations.events.dead_letters import COMPLETED, DeadLetteredMessage
 from claim_check_ops.operations.events.lookup import NO_TENANT, tenant_of
 from claim_check_ops.operations.events.originals import address_of, location_with, object_of_message, object_of_row
 from claim_check_ops.operations.events.row_views import deleted_at
@@ -34,14 +34,8 @@ from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
-
-if TYPE_CHECKING:
-    from claim_check.drops.file_rows import KnownFile
-    from claim_check.inbox import InboxRow, InboxStore
-    from claim_check.settings import ConsumerSettings
-    from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-    from claim_check_ops.operations.events.selection import Selection
-    from claim_check_ops.operations.find.reading import Reading
+lazy from claim_check_ops.operations.events.selection import Selection
+lazy from claim_check_ops.operations.find.reading import Reading
 
 DEAD_LETTERS: Final = 1000
 """The maximum number of messages to read from a DLQ, as in ``dlq list``. They're all invisible during the read."""

@@ -8,7 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
+from claim_check.inbox import InboxReader
 from claim_check.runtime import Runtime
+from claim_check.settings import DropLocation
 from claim_check_ops.operations.catch_up.missed_files import CatchUp, File
 from claim_check_ops.operations.find.results import (
     CHANGED,
@@ -24,14 +26,12 @@ from claim_check_ops.operations.find.wording import Omission, Remark
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import iso
+lazy from claim_check_ops.operations.find.consumers import ConsumerSearch
+lazy from claim_check_ops.operations.find.reading import Meter, Reading
 
 if TYPE_CHECKING:
     from mypy_boto3_s3.type_defs import ObjectVersionTypeDef
 
-    from claim_check.inbox import InboxReader
-    from claim_check.settings import DropLocation
-    from claim_check_ops.operations.find.consumers import ConsumerSearch
-    from claim_check_ops.operations.find.reading import Meter, Reading
 
 _PAGE_KEYS: Final = 1000
 """The number of keys in one page of an S3 listing."""

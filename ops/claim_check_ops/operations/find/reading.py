@@ -6,21 +6,18 @@ import math
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError
 from claim_check_ops.discovery.former_retention import DEFAULT_PLAN_SECONDS
+from claim_check_ops.operations.dlq.queue import Sample
+from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.results import FoundEvent, Gap
 from claim_check_ops.operations.find.wording import Omission
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import explained
-
-if TYPE_CHECKING:
-    from claim_check_ops.operations.dlq.queue import Sample
-    from claim_check_ops.operations.events.selection import Selection
-
 
 _PROGRESS_ROWS: Final = 1000
 

@@ -7,16 +7,14 @@ from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import reduce
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.errors import ErrorCode
+from claim_check.inbox import InboxRow
 from claim_check_ops.operations.events.dead_letters import QUOTED, redacted
 from claim_check_ops.operations.status.model import Cause
 from claim_check_ops.shell.text import common_text
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.outbox.rows import OutboxRow
+lazy from claim_check.outbox.rows import OutboxRow
 
 MAX_CAUSES: Final = 3
 

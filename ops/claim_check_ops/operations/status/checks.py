@@ -11,11 +11,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.aws.webhooks import deliver
 from claim_check.errors import WAITING, ErrorCode
-from claim_check.inbox import Status
+from claim_check.inbox import InboxRow, Status
 from claim_check.messages.delivery import is_fifo
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
@@ -37,12 +37,9 @@ from claim_check_ops.operations.status.facts import (
 from claim_check_ops.operations.status.model import Finding, RetryNote
 from claim_check_ops.shell.suggestions import suggest, suggest_aws
 from claim_check_ops.shell.text import counted, format_duration, iso
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.outbox.rows import OutboxRow
-    from claim_check_ops.operations.dlq.announcement import Running
-    from claim_check_ops.shell.aws import Queue
+lazy from claim_check.outbox.rows import OutboxRow
+lazy from claim_check_ops.operations.dlq.announcement import Running
+lazy from claim_check_ops.shell.aws import Queue
 
 MAX_LAG_SECONDS: Final = 60
 """The age at which a pending outbox row counts as late. Sending normally takes a second, and a sweep retries misses."""

@@ -23,14 +23,15 @@ from claim_check.aws import wiring
 from claim_check.aws.account import is_not_found
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.errors import ClaimCheckError, InvalidSetting, Unavailable
+from claim_check.inbox import InboxRow
 from claim_check.inbox import Status as RowStatus
 from claim_check.messages.delivery import queue_name
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
-from claim_check.outbox.rows import own_destinations
+from claim_check.outbox.rows import OutboxRow, own_destinations
 from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
-from claim_check.spec.tables import is_database_url
+from claim_check.spec.tables import InboxState, OutboxState, is_database_url
 from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery import components as deployed
 from claim_check_ops.discovery.catalog import UNNAMED, Target, discover
@@ -66,16 +67,15 @@ from claim_check_ops.operations.status.model import Component, Finding, Status
 from claim_check_ops.shell import aws
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted, iso
+lazy from claim_check.sql.connecting import database
+lazy from claim_check.sql.migrations import is_pending
+lazy from claim_check.sql.outbox import PostgresOutbox
 
 if TYPE_CHECKING:
     from mypy_boto3_cloudwatch import CloudWatchClient
     from mypy_boto3_cloudwatch.type_defs import MetricDataQueryTypeDef
     from mypy_boto3_sqs import SQSClient
 
-    from claim_check.inbox import InboxRow
-    from claim_check.outbox.rows import OutboxRow
-    from claim_check.spec.tables import InboxState, OutboxState
-    from claim_check.sql.outbox import PostgresOutbox
 
 type _Deployments = Sequence[deployed.Component[Any]]
 
@@ -702,8 +702,6 @@ def locks(*urls: str, seconds: float = 10) -> list[Component]:
 
 
 def _read_waits(url: str, *, seconds: float) -> list[_Wait]:
-    from claim_check.sql.connecting import database  # needs the optional psycopg package
-
     try:
         return [_Wait(*row) for row in database(url).execute(_WAITS, [seconds])]
     except ClaimCheckError:  # other checks report an unreachable database, and Aurora DSQL has no locks
@@ -731,9 +729,6 @@ def pending_migrations(urls: Iterable[str]) -> list[Component]:
 
 
 def _is_pending(url: str) -> bool:
-    from claim_check.sql.connecting import database  # needs the optional psycopg package
-    from claim_check.sql.migrations import is_pending
-
     try:
         return is_pending(database(url))
     except ClaimCheckError:  # other checks report an unreachable database

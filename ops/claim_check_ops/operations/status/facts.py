@@ -6,18 +6,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from claim_check.inbox import Status
+from claim_check.inbox import InboxRow, Status
+from claim_check.outbox.rows import OutboxRow
+from claim_check.settings import ConsumerSettings, IngestSettings
+from claim_check_ops.discovery.file_routes import RouteFault
+from claim_check_ops.operations.dlq.announcement import Running
+from claim_check_ops.shell.aws import Queue
 from claim_check_ops.shell.suggestions import suggest
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxRow
-    from claim_check.outbox.rows import OutboxRow
-    from claim_check.settings import ConsumerSettings, IngestSettings
-    from claim_check_ops.discovery.file_routes import RouteFault
-    from claim_check_ops.operations.dlq.announcement import Running
-    from claim_check_ops.shell.aws import Queue
 
 MAX_ROWS: Final = 1000
 """The maximum number of rows to read from a table for each state. It's enough to spot problems, and is fast."""

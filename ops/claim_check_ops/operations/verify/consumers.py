@@ -6,7 +6,7 @@ import time
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
@@ -14,12 +14,15 @@ from claim_check.aws.wiring import inbox_table, producer
 from claim_check.consume.payload_reader import check_content_type
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ErrorCode, UnsupportedContentType
+from claim_check.inbox import InboxReader, InboxRow
 from claim_check.messages.delivery import is_event_bus, is_fifo
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.source import is_json_type
+from claim_check.publish.producer import Producer
+from claim_check.publish.sender import Published
 from claim_check.runtime import Runtime
-from claim_check.settings import ProducerSettings
+from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.spec.object_keys import object_key
 from claim_check.spec.tables import dead_letter_key, inbox_key
 from claim_check.spec.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, TEST_PREFIX
@@ -29,13 +32,6 @@ from claim_check_ops.discovery.producer_lookup import producer_settings
 from claim_check_ops.discovery.start_check import StartCheck, as_invoked
 from claim_check_ops.operations.dlq.queue import WINDOW, DeadLetterQueue
 from claim_check_ops.operations.verify.checks import Check, NotTested, Steps, delete_object, noting
-
-if TYPE_CHECKING:
-    from claim_check.inbox import InboxReader, InboxRow
-    from claim_check.publish.producer import Producer
-    from claim_check.publish.sender import Published
-    from claim_check.settings import ConsumerSettings
-
 
 _OTHERS_SECONDS: Final = 10
 """How long to keep looking for test messages in a DLQ, since another command may briefly be hiding them."""

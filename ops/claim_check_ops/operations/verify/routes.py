@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from botocore.exceptions import ClientError
 
@@ -16,6 +15,8 @@ from claim_check.errors import InvalidEvent
 from claim_check.messages.delivery import is_event_bus
 from claim_check.messages.event import Event
 from claim_check.outbox import Outbox
+from claim_check.outbox.rows import OutboxRow
+from claim_check.settings import RelaySettings
 from claim_check.spec.object_keys import id_hash
 from claim_check.spec.tables import outbox_key
 from claim_check_ops.discovery.components import Consumer
@@ -30,10 +31,6 @@ from claim_check_ops.operations.verify.consumers import (
     producer_with,
 )
 from claim_check_ops.operations.verify.subscriptions import Subscription, SubscriptionResource, subscriptions_to
-
-if TYPE_CHECKING:
-    from claim_check.outbox.rows import OutboxRow
-    from claim_check.settings import RelaySettings
 
 
 @dataclass(frozen=True, slots=True)

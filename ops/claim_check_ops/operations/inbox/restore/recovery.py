@@ -32,6 +32,8 @@ from claim_check_ops.operations.inbox.restore.outboxes import (
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
+lazy from claim_check.sql.connecting import database, parse_url
+lazy from claim_check.sql.other_database import IDENTITY
 
 _IS_LIVE: Final = (
     "--from: the consumer still uses this inbox. Fix: deploy the consumer with the restored database first, and pass "
@@ -216,12 +218,6 @@ def sameness(former: str, live: str) -> Sameness:
 
 
 def _ask_servers(former_url: str, live_url: str) -> Sameness:
-    from claim_check.sql.connecting import (
-        database,  # psycopg is optional
-        parse_url,
-    )
-    from claim_check.sql.other_database import IDENTITY
-
     former = database(former_url)
     live = database(live_url)
     if former.dsql or live.dsql:  # there is no single server to ask, but the host name starts with the cluster's ID

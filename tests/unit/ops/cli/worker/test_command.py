@@ -261,7 +261,7 @@ def test_a_worker_that_gives_up_exits_although_its_handler_hangs_in_a_thread_poo
 
 @pytest.mark.parametrize("of_system", [{}, {"https": "http://proxy.test:3128"}])
 def test_on_macos_forked_workers_find_their_proxies_without_asking_the_system(monkeypatch, of_system):
-    monkeypatch.setattr(urllib.request, "getproxies", lambda: of_system)
+    monkeypatch.setattr("claim_check_ops.shell.process.getproxies", lambda: of_system)
     with patch.dict(os.environ, clear=True), patch("sys.platform", "darwin"):
         process._export_proxies_before_fork()
         assert urllib.request.getproxies_environment() == (of_system or {"no": "localhost"})

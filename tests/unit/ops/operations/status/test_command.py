@@ -204,7 +204,9 @@ def test_consumers_share_a_database_if_its_host_and_name_or_its_secret_match(
     command, monkeypatch, own, other, is_shared
 ):
     monkeypatch.delenv("CLAIM_CHECK_CONSUMER")
-    monkeypatch.setattr("claim_check.sql.connecting.database", Mock(side_effect=Unavailable("no server")))
+    monkeypatch.setattr(
+        "claim_check_ops.operations.status.collect.database", Mock(side_effect=Unavailable("no server"))
+    )
     urls = {"documents": own, "audit": other}
     command.services.functions.functions = {
         name: VARIABLES | {"CLAIM_CHECK_CONSUMER": name, "CLAIM_CHECK_INBOX_TABLE": url} for name, url in urls.items()
