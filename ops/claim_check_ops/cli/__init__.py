@@ -32,6 +32,7 @@ from claim_check_ops.plan import plan
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import CheckedNames
 from claim_check_ops.shell.windows_paths import expand_paths_on_windows
+lazy from claim_check_ops.local.commands import app as local_app
 
 _SECTIONS: Final = {
     "Build": {
@@ -99,8 +100,6 @@ class _LocalCommands(TyperGroup):
 
     @cached_property
     def commands(self) -> Any:  # type: ignore[override]
-        from claim_check_ops.local.commands import app as local_app
-
         local_app.rich_markup_mode = app.rich_markup_mode
         commands = typer.main.get_group(local_app).commands
         for command in commands.values():

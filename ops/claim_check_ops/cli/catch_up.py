@@ -9,15 +9,15 @@ import typer
 from rich.console import Console
 
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
-from claim_check_ops.discovery.catalog import discover
-from claim_check_ops.discovery.components import Consumer
-from claim_check_ops.operations.catch_up import findings
-from claim_check_ops.operations.catch_up.missed_files import File
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import DryRun, age_or_time, moment
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.text import iso
+lazy from claim_check_ops.discovery.catalog import discover
+lazy from claim_check_ops.discovery.components import Consumer
+lazy from claim_check_ops.operations.catch_up import findings
+lazy from claim_check_ops.operations.catch_up.missed_files import File
 
 
 @with_option_groups

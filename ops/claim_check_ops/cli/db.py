@@ -8,9 +8,11 @@ from typing import Annotated
 import typer
 
 from claim_check_ops.cli.targets import DatabaseTarget, with_option_groups
-from claim_check_ops.discovery.catalog import discover
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.suggestions import suggest
+lazy from claim_check.sql import connecting as postgres
+lazy from claim_check.sql import migrations
+lazy from claim_check_ops.discovery.catalog import discover
 
 app = typer.Typer(no_args_is_help=True, help="Create and upgrade the inbox and outbox tables in PostgreSQL.")
 
@@ -43,9 +45,6 @@ def migrate(
 
     Exits with 0 on success, 1 on a database error, and 2 on a usage error.
     """
-    from claim_check.sql import connecting as postgres  # imported late to keep other commands fast
-    from claim_check.sql import migrations
-
     if sql:
         for text in chain.from_iterable(migrations.migrations().values()):
             for line in text.splitlines():
@@ -64,9 +63,6 @@ def status(*, database: DatabaseUrl = None, target: DatabaseTarget) -> None:
 
     Exits with 0 if the tables are up to date, 1 if a migration is pending, and 2 on a database or usage error.
     """
-    from claim_check.sql import connecting as postgres  # imported late to keep other commands fast
-    from claim_check.sql import migrations
-
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         url = database or discover().database_url(target)
         pending = migrations.is_pending(postgres.database(url))

@@ -14,17 +14,12 @@ from typing import Annotated, Any, Final, cast
 
 import typer
 from rich.console import Console
-from rich.table import Table
-from rich.text import Text
+lazy from rich.table import Table
+lazy from rich.text import Text
 
-from claim_check.dead_letters.exported import ENVELOPE_FILE, MESSAGE_FILE, UNVERIFIED_PAYLOAD_FILE
 from claim_check.errors import ErrorCode
 from claim_check_ops.cli.targets import ConsumerOrIngestTarget, ConsumerTarget, OptionGroup, with_option_groups
 from claim_check_ops.discovery.catalog import Target
-from claim_check_ops.operations.dlq import views
-from claim_check_ops.operations.dlq.announcement import stop_all
-from claim_check_ops.operations.dlq.deletion import Deleted, delete, inbox_warning
-from claim_check_ops.operations.dlq.export import Export, check_new, export_message, find_message
 from claim_check_ops.operations.dlq.listing import (
     DEFAULT_SAMPLE,
     ConsumerListing,
@@ -35,28 +30,11 @@ from claim_check_ops.operations.dlq.listing import (
     show_message,
     suggests_replace,
 )
-from claim_check_ops.operations.dlq.pace import Limit
-from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Observer, Sample, find_dlq
 from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Plan, Preview, plan_document
-from claim_check_ops.operations.dlq.redrive import plan as plan_redrive
 from claim_check_ops.operations.dlq.replacement import Outcome, Replacement, Result, find_messages
-from claim_check_ops.operations.dlq.report import Report, Stayed
-from claim_check_ops.operations.dlq.role import ConsumerRole
 from claim_check_ops.operations.dlq.selecting import NoSuchMessage, unmatched_ids
 from claim_check_ops.operations.dlq.sending import OnProgress, RedriveOptions
-from claim_check_ops.operations.dlq.summaries import (
-    PARTICIPLES,
-    REDRIVE_NEEDS_A_CHANGE,
-    by_cause,
-    estimate,
-    file_is_at_fault,
-    group_facts,
-    report_lines,
-    why_it_stays,
-)
-from claim_check_ops.operations.dlq.views import Document, Verb
-from claim_check_ops.operations.events.advice import committed_items
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, Unreadable, without_values
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import terminal
@@ -75,6 +53,28 @@ from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
 from claim_check_ops.shell.text import camel_case, common_text, counted, format_size
+lazy from claim_check.dead_letters.exported import ENVELOPE_FILE, MESSAGE_FILE, UNVERIFIED_PAYLOAD_FILE
+lazy from claim_check_ops.operations.dlq import views
+lazy from claim_check_ops.operations.dlq.announcement import stop_all
+lazy from claim_check_ops.operations.dlq.deletion import Deleted, delete, inbox_warning
+lazy from claim_check_ops.operations.dlq.export import Export, check_new, export_message, find_message
+lazy from claim_check_ops.operations.dlq.pace import Limit
+lazy from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
+lazy from claim_check_ops.operations.dlq.redrive import plan as plan_redrive
+lazy from claim_check_ops.operations.dlq.report import Report, Stayed
+lazy from claim_check_ops.operations.dlq.role import ConsumerRole
+lazy from claim_check_ops.operations.dlq.summaries import (
+    PARTICIPLES,
+    REDRIVE_NEEDS_A_CHANGE,
+    by_cause,
+    estimate,
+    file_is_at_fault,
+    group_facts,
+    report_lines,
+    why_it_stays,
+)
+lazy from claim_check_ops.operations.dlq.views import Document, Verb
+lazy from claim_check_ops.operations.events.advice import committed_items
 
 app = typer.Typer(
     help="Inspect and redrive dead-lettered messages. Run `list` to see why they failed, and fix the cause. Then "

@@ -9,14 +9,14 @@ import typer
 from rich.console import Console
 
 from claim_check_ops.cli.global_options import interruption_text
-from claim_check_ops.operations.erase.erasure import prepare
-from claim_check_ops.operations.erase.report import ErasureReport
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import DryRun
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import camel_case
+lazy from claim_check_ops.operations.erase.erasure import prepare
+lazy from claim_check_ops.operations.erase.report import ErasureReport
 
 
 def erase(

@@ -6,25 +6,22 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 from rich.console import Console
-from rich.filesize import decimal
+lazy from rich.filesize import decimal
+lazy from rich.table import Table
 
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
-from claim_check_ops.operations.find.results import FoundEvent, Gap, SearchResult
 from claim_check_ops.operations.find.search import MAX_ROWS, search
-from claim_check_ops.operations.find.wording import Omission
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import Tenants, Types, age_or_time
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.terminal import wrapped_command
 from claim_check_ops.shell.text import camel_case, counted, iso
-
-if TYPE_CHECKING:
-    from rich.table import Table
-
+lazy from claim_check_ops.operations.find.results import FoundEvent, Gap, SearchResult
+lazy from claim_check_ops.operations.find.wording import Omission
 
 _COMMANDS_PER_STATE: Final = 3
 

@@ -16,7 +16,6 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperGroup
 
-from claim_check.aws.session import shared
 from claim_check.errors import InvalidSetting
 from claim_check.spec.environment import reject_retired_variables
 from claim_check_ops.shell import terminal
@@ -26,6 +25,8 @@ from claim_check_ops.shell.profiles import chosen_account, exported_profile
 from claim_check_ops.shell.progress_line import progress_hidden
 from claim_check_ops.shell.suggestions import RunningCommand, running, running_command
 from claim_check_ops.shell.text import printable
+lazy from claim_check.aws.session import shared
+lazy from claim_check_ops.local.running import NotRunning, adopt
 
 _WITH_VALUE: Final = ("--profile", "--region")
 _FLAGS: Final = ("--local", "--debug", *_WITH_VALUE)
@@ -156,8 +157,6 @@ def _only_value(context: typer.Context, flag: str) -> str | None:
 
 def _use_emulator() -> None:
     """Point this process at the emulator for good. A calling program's next request must not suddenly go to AWS."""
-    from claim_check_ops.local.running import NotRunning, adopt  # imports the emulator, which is slow
-
     try:
         adopt(os.environ)
     except NotRunning as error:

@@ -7,34 +7,15 @@ from collections.abc import Sequence
 from typing import Annotated, Final, Literal
 
 import typer
-from rich.table import Table
+lazy from rich.table import Table
 
-from claim_check.inbox import InboxRow
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops.cli.dlq import Terminal, how_to_start, offer, plan_table, sending_progress, show_report
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
-from claim_check_ops.discovery.catalog import discover
-from claim_check_ops.discovery.components import Consumer
-from claim_check_ops.operations.dlq.inbox_copies import export_command
-from claim_check_ops.operations.dlq.pace import Limit
-from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Preview, plan_document
-from claim_check_ops.operations.events.advice import MAY_BE_MOVED, after_skip, committed_items, what_stays
 from claim_check_ops.operations.events.lookup import MAX_ROWS
-from claim_check_ops.operations.events.row_views import row_document, row_facts, state_in_words
-from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.operations.inbox.listing import rows_with_id, unfinished_rows
-from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages
-from claim_check_ops.operations.inbox.rerun_plan import (
-    RerunPlan,
-    consequences,
-    former_state,
-    plan_rerun,
-    warn_of_blocked_groups,
-)
-from claim_check_ops.operations.inbox.skip import plan_skip
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import (
@@ -52,6 +33,25 @@ from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import AsJson
 from claim_check_ops.shell.text import counted, format_duration, iso, pasteable
+lazy from claim_check.inbox import InboxRow
+lazy from claim_check_ops.discovery.catalog import discover
+lazy from claim_check_ops.discovery.components import Consumer
+lazy from claim_check_ops.operations.dlq.inbox_copies import export_command
+lazy from claim_check_ops.operations.dlq.pace import Limit
+lazy from claim_check_ops.operations.dlq.planner import Planned
+lazy from claim_check_ops.operations.events.advice import MAY_BE_MOVED, after_skip, committed_items, what_stays
+lazy from claim_check_ops.operations.events.row_views import row_document, row_facts, state_in_words
+lazy from claim_check_ops.operations.events.selection import Selection
+lazy from claim_check_ops.operations.inbox.listing import rows_with_id, unfinished_rows
+lazy from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages
+lazy from claim_check_ops.operations.inbox.rerun_plan import (
+    RerunPlan,
+    consequences,
+    former_state,
+    plan_rerun,
+    warn_of_blocked_groups,
+)
+lazy from claim_check_ops.operations.inbox.skip import plan_skip
 
 _LISTED: Final = 20
 

@@ -8,20 +8,20 @@ from typing import Annotated, Final
 import typer
 from rich.console import Console
 
-from claim_check.aws.session import shared
-from claim_check.aws.wiring import ledger_reconciliation
-from claim_check.ingest.reconciliation import Difference
-from claim_check.ingest.table import DynamoDbLedger
-from claim_check.runtime import Runtime
 from claim_check_ops.cli.targets import IngestTarget, with_option_groups
-from claim_check_ops.discovery.catalog import discover
-from claim_check_ops.discovery.components import Ledger
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import parse_whole_seconds
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import camel_case, counted, format_duration, iso
+lazy from claim_check.aws.session import shared
+lazy from claim_check.aws.wiring import ledger_reconciliation
+lazy from claim_check.ingest.reconciliation import Difference
+lazy from claim_check.ingest.table import DynamoDbLedger
+lazy from claim_check.runtime import Runtime
+lazy from claim_check_ops.discovery.catalog import discover
+lazy from claim_check_ops.discovery.components import Ledger
 
 app = typer.Typer(no_args_is_help=True, help="Compare an ingest's bucket with its ledger, or look up one object.")
 

@@ -10,17 +10,10 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 
 import typer
-from rich.table import Table
+lazy from rich.table import Table
 
-from claim_check.aws import wiring
-from claim_check.outbox.failed import Decided, FailedRows
-from claim_check.outbox.rows import OutboxRow
-from claim_check.outbox.sweep import Sweep
 from claim_check.settings import RelaySettings
 from claim_check_ops.cli.targets import OutboxTarget, with_option_groups
-from claim_check_ops.discovery.catalog import Target, discover
-from claim_check_ops.discovery.components import Outbox
-from claim_check_ops.operations import outbox
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import DryRun
@@ -29,6 +22,13 @@ from claim_check_ops.shell.signals import stopped_by_signals
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import WRONG_USE, AsJson, exit_codes
 from claim_check_ops.shell.text import counted, format_duration
+lazy from claim_check.aws import wiring
+lazy from claim_check.outbox.failed import Decided, FailedRows
+lazy from claim_check.outbox.rows import OutboxRow
+lazy from claim_check.outbox.sweep import Sweep
+lazy from claim_check_ops.discovery.catalog import Target, discover
+lazy from claim_check_ops.discovery.components import Outbox
+lazy from claim_check_ops.operations import outbox
 
 _PENDING_ROWS: Final = 1000
 """The maximum number of pending rows that ``outbox list`` reads to count the messages that are being retried."""

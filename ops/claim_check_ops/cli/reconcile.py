@@ -9,21 +9,21 @@ from typing import Annotated, Final
 
 import typer
 from rich.console import Console
-from rich.filesize import decimal
-from rich.table import Table
+lazy from rich.filesize import decimal
+lazy from rich.table import Table
 
-from claim_check.reconciliation import Finding
-from claim_check.reconciliation.unreceived import UnreceivedPayload
 from claim_check.settings import ReconcilerSettings
 from claim_check.spec.object_keys import key_hash
-from claim_check_ops.discovery.catalog import discover
-from claim_check_ops.operations.events.advice import REPEAT_CALL
-from claim_check_ops.operations.reconcile import compare, find_scope
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_duration, parse_whole_seconds
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import camel_case, counted, iso
+lazy from claim_check.reconciliation import Finding
+lazy from claim_check.reconciliation.unreceived import UnreceivedPayload
+lazy from claim_check_ops.discovery.catalog import discover
+lazy from claim_check_ops.operations.events.advice import REPEAT_CALL
+lazy from claim_check_ops.operations.reconcile import compare, find_scope
 
 _MEANINGS: Final = {
     "open": "its event is not finished yet",

@@ -7,25 +7,16 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 from rich.console import Console
-from rich.filesize import decimal
-from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn, TransferSpeedColumn
+lazy from rich.filesize import decimal
+lazy from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn, TransferSpeedColumn
 
-from claim_check.aws import wiring
 from claim_check.errors import ClaimCheckError
-from claim_check.messages.delivery import is_fifo
-from claim_check.payloads.source import Step
-from claim_check.publish import invocation
-from claim_check.publish.sender import Published, Unpublished
-from claim_check.runtime import Runtime
 from claim_check.settings import ProducerSettings, WireFormat
-from claim_check_ops.discovery.catalog import Target, discover
-from claim_check_ops.discovery.producer_lookup import producer_settings, subscribers_of
 from claim_check_ops.discovery.start_check import CannotStart
-from claim_check_ops.operations.events.advice import LOADED_TWICE
 from claim_check_ops.operations.send import (
     STDIN,
     File,
@@ -35,7 +26,6 @@ from claim_check_ops.operations.send import (
     is_destination_implied,
     send_files,
 )
-from claim_check_ops.operations.send_outcomes import Awaited, awaited_behind, outcomes, state_document, state_text
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import ExpiredToken, expiry_as_aws_error, explained
 from claim_check_ops.shell.options import parse_duration
@@ -43,10 +33,17 @@ from claim_check_ops.shell.progress_line import ProgressLine
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import format_duration
-
-if TYPE_CHECKING:
-    from claim_check.publish.producer import Producer
-
+lazy from claim_check.aws import wiring
+lazy from claim_check.messages.delivery import is_fifo
+lazy from claim_check.payloads.source import Step
+lazy from claim_check.publish import invocation
+lazy from claim_check.publish.producer import Producer
+lazy from claim_check.publish.sender import Published, Unpublished
+lazy from claim_check.runtime import Runtime
+lazy from claim_check_ops.discovery.catalog import Target, discover
+lazy from claim_check_ops.discovery.producer_lookup import producer_settings, subscribers_of
+lazy from claim_check_ops.operations.events.advice import LOADED_TWICE
+lazy from claim_check_ops.operations.send_outcomes import Awaited, awaited_behind, outcomes, state_document, state_text
 
 WAIT_SECONDS: Final = 300
 NO_OUTCOME: Final = 3

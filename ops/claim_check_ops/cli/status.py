@@ -10,15 +10,15 @@ from typing import Annotated, Final
 import typer
 
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
-from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, Target, discover, one_name
-from claim_check_ops.discovery.inventory import new_inventory
-from claim_check_ops.operations.status.collect import collect_status
-from claim_check_ops.operations.status.minute_cache import MinuteCache
-from claim_check_ops.operations.status.model import State, Status
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_stuck_after
 from claim_check_ops.shell.suggestions import running_command
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
+lazy from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, Target, discover, one_name
+lazy from claim_check_ops.discovery.inventory import new_inventory
+lazy from claim_check_ops.operations.status.collect import collect_status
+lazy from claim_check_ops.operations.status.minute_cache import MinuteCache
+lazy from claim_check_ops.operations.status.model import State, Status
 
 _WATCH_SECONDS: Final = 5
 

@@ -8,10 +8,11 @@ from typing import Annotated
 import typer
 from botocore.exceptions import BotoCoreError
 
-from claim_check.aws.session import shared
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import RunningCommand, running, running_command
+lazy from claim_check.aws.session import shared
+lazy from claim_check_ops.ui.server import serve
 
 
 def ui(
@@ -39,8 +40,6 @@ def ui(
 
     Exits with 0, or with 2 on a usage error.
     """
-    from claim_check_ops.ui.server import serve  # other commands don't need Flask
-
     with (
         terminal.exit_codes(),
         exit_on_sigterm(),

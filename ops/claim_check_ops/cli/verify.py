@@ -8,13 +8,13 @@ from typing import Annotated, Final, cast
 import typer
 from rich.console import Console
 
-from claim_check.aws.session import shared
 from claim_check.errors import ErrorCode
-from claim_check_ops.operations.verify.plan import Plan, plan_for
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_duration
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.text import counted
+lazy from claim_check.aws.session import shared
+lazy from claim_check_ops.operations.verify.plan import Plan, plan_for
 
 _COLUMNS: Final = ("of", "sent", "expected", "found", "seconds")
 

@@ -7,14 +7,14 @@ from typing import Annotated, Final
 import typer
 
 from claim_check_ops.cli.targets import WebhooksTarget, with_option_groups
-from claim_check_ops.discovery.catalog import discover
-from claim_check_ops.discovery.components import Webhooks
-from claim_check_ops.operations import webhooks
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import DryRun
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import WRONG_USE, AsJson, exit_codes
+lazy from claim_check_ops.discovery.catalog import discover
+lazy from claim_check_ops.discovery.components import Webhooks
+lazy from claim_check_ops.operations import webhooks
 
 app = typer.Typer(no_args_is_help=True, help="List, add, and remove the HTTPS endpoints that receive events.")
 
