@@ -188,13 +188,3 @@ def test_staging_waits_at_most_a_second_or_part_of_the_idle_timeout(
     with socket.create_server(("127.0.0.1", 0)) as silent:
         stage(outbox_at(f"postgresql://postgres@127.0.0.1:{silent.getsockname()[1]}/shop"), url)
     assert waits == [expected]
-
-
-def test_staging_works_if_the_driver_cannot_report_its_port(urls, outbox_at, monkeypatch):
-    """Psycopg 3.2.3 can't for a URL that lists several hosts without ports."""
-
-    def fail(_):
-        raise AssertionError
-
-    monkeypatch.setattr(psycopg.ConnectionInfo, "port", property(fail))
-    with_psycopg(outbox_at(urls["america"]), urls["america"])

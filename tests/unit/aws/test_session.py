@@ -77,7 +77,7 @@ def test_outside_a_mock_the_session_outlasts_changes_to_the_environment(monkeypa
 # The shared session uses the Regional STS endpoint.
 
 
-def test_sts_uses_the_regional_endpoint_even_if_boto3_defaults_to_the_global_one(monkeypatch):
+def test_sts_uses_the_regional_endpoint_even_if_the_global_one_is_configured(monkeypatch):
     monkeypatch.setenv("AWS_STS_REGIONAL_ENDPOINTS", "legacy")
     monkeypatch.setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")
     monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
