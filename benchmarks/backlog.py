@@ -1,7 +1,5 @@
 """Runs a consumer process until it has drained a backlog, and measures it from outside."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import tempfile

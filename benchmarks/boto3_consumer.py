@@ -1,7 +1,5 @@
 """A plain boto3 loop that does a worker's main work. It handles one message at a time, until the process is killed."""
 
-from __future__ import annotations
-
 import json
 import os
 from typing import Any

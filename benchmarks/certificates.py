@@ -1,7 +1,5 @@
 """TLS certificates for servers on loopback."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

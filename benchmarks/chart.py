@@ -3,8 +3,6 @@
 A bar points right if this library is better than the baseline, and left if it's worse.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from html import escape

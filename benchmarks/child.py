@@ -4,8 +4,6 @@ A task is named as ``module:function``, and its arguments and result are passed 
 library's logs and metrics, goes to a file. If the task fails, the error shows the end of that file.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import subprocess

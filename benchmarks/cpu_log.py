@@ -1,7 +1,5 @@
 """The handler for the consumers that `backlog` measures. It has no dependencies, so any environment can use it."""
 
-from __future__ import annotations
-
 import os
 import time
 from functools import cache

@@ -4,8 +4,6 @@ A second process watches the first one's CPU time. When the quota for a period i
 later period. Waiting uses no quota, and other processes, such as the stand-ins, aren't limited.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """A proxy for a local PostgreSQL server that adds network latency and counts round trips."""
 
-from __future__ import annotations
-
 import select
 import socket
 import socketserver

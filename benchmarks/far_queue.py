@@ -1,7 +1,5 @@
 """The simulated standard queue behind `far_services`. It delivers each message once, and a receive waits for one."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time

@@ -5,8 +5,6 @@ AWS does neither. This server uses almost no CPU: it returns the same object for
 and accepts every write. It runs in its own process, which exits when its parent does.
 """
 
-from __future__ import annotations
-
 import json
 import socketserver
 import ssl

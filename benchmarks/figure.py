@@ -1,7 +1,5 @@
 """A figure: one measured result, with the limit that it must meet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from enum import StrEnum

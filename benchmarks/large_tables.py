@@ -1,7 +1,5 @@
 """Fills the library's PostgreSQL tables with many rows, and counts the rows that the server reads."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from contextlib import closing

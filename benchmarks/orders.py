@@ -1,7 +1,5 @@
 """Generates JSON orders with random IDs, times, amounts, and names, so that they compress like real data."""
 
-from __future__ import annotations
-
 import json
 import random
 import uuid

@@ -1,7 +1,5 @@
 """The sections, subheadings, and table rows in which docs/benchmarks.md shows benchmark results."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Times this library and plain code in alternating rounds in one process."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Keeps the figures behind docs/benchmarks.md in results.jsonl, so that one group can be measured again on its own."""
 
-from __future__ import annotations
-
 import json
 import os
 import platform

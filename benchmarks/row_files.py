@@ -3,8 +3,6 @@
 Each function writes a file, and returns two readers for it: one that calls `rows()`, and a handwritten loop.
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import random

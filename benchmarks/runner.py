@@ -1,7 +1,5 @@
 """Runs the benchmarks, prints each result with its threshold, and reports whether the regression checks pass."""
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 import json

@@ -5,8 +5,6 @@ listens only on loopback, uses a self-signed certificate, and stores its data in
 parent does, even if the parent is killed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

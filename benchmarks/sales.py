@@ -1,7 +1,5 @@
 """Sample sales files in several styles, and the manual's examples that read them."""
 
-from __future__ import annotations
-
 import csv
 import runpy
 from collections.abc import Callable

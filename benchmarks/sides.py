@@ -4,8 +4,6 @@ In a shared process, one side's allocator settings and garbage would change the 
 spreads changes in the machine's speed over all sides.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pkgutil

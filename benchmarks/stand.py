@@ -1,7 +1,5 @@
 """The servers that benchmarks share. Each starts when it's first needed, and all stop at the end of the run."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

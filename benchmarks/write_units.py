@@ -1,7 +1,5 @@
 """Counts the write units that DynamoDB would bill, from the items before and after each write to the emulator."""
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING, Any
 

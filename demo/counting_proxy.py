@@ -1,7 +1,5 @@
 """A proxy in front of S3 that records every read of a payload."""
 
-from __future__ import annotations
-
 import http.client
 import threading
 import time

@@ -1,7 +1,5 @@
 """The redrive drill: fill a DLQ, fix the cause, redrive with rate limits, and check every effect."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The messages that the drill puts in a DLQ. Most fail only until the consumer is repaired; a few can't succeed."""
 
-from __future__ import annotations
-
 import json
 import random
 import secrets

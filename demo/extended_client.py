@@ -27,7 +27,7 @@ def installed() -> bool:
     return importlib.util.find_spec(_SQS) is not None
 
 
-def sqs_client(aws: EmbeddedAws, bucket: str, *, always: bool = False, legacy: bool = False) -> "SQSClient":
+def sqs_client(aws: EmbeddedAws, bucket: str, *, always: bool = False, legacy: bool = False) -> SQSClient:
     """Create an SQS Extended Client.
 
     Args:

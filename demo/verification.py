@@ -1,7 +1,5 @@
 """The scenario that runs ``claim-check verify``, as you would after deploying to an AWS account."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

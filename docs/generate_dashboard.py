@@ -1,7 +1,5 @@
 """Draws the synthesized overview of a `PipelineDashboard` with sample data: ``python -m docs.generate_dashboard``."""
 
-from __future__ import annotations
-
 import math
 import re
 import textwrap

@@ -1,7 +1,5 @@
 """Reads the settings for one deployment environment from the context in ``cdk.json``."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

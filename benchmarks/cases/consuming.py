@@ -1,7 +1,5 @@
 """Handlers that use a database or read a partner's file, compared with boto3, psycopg, or an ORM alone."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

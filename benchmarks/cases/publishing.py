@@ -3,8 +3,6 @@
 The boto3 side writes the same envelope and message attributes, and names each stored payload's SHA-256.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

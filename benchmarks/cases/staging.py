@@ -1,7 +1,5 @@
 """Staging events in an outbox, compared with one plain row of JSON for each event, or with staging without a delay."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Evaluates the DynamoDB expressions that the inbox and the workloads send. Values stay in DynamoDB's typed format."""
 
-from __future__ import annotations
-
 import operator
 import re
 from collections import deque

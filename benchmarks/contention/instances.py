@@ -4,8 +4,6 @@ As in Lambda, a function's process is killed at its timeout, and is replaced whe
 folder outlives the process.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -1,7 +1,5 @@
 """A standard SQS queue with visibility timeouts, receive counts, and a dead-letter queue."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterable

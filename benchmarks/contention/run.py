@@ -1,7 +1,5 @@
 """Drains one backlog. A child process hosts the stand-ins and acts as Lambda's poller, and forks the consumers."""
 
-from __future__ import annotations
-
 import json
 import os
 import threading

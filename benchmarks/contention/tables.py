@@ -1,7 +1,5 @@
 """DynamoDB tables that check conditions, cancel overlapping transactions, and count the write units to bill."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

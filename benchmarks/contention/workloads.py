@@ -4,8 +4,6 @@ Each payload is a list of keys, and each handler adds one to the ``amount`` of e
 the amounts must add up to the number of keys in it.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable, Mapping

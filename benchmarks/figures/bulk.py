@@ -5,8 +5,6 @@ to the API. All three skip duplicates, by writing to DynamoDB before and after t
 each message. The hand-written handler claims its messages on threads, calls the API once, and completes them in bulk.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import time

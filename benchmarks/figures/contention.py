@@ -8,8 +8,6 @@ PostgreSQL is a real server 1 ms away. The stand-in for DynamoDB responds in 10 
 Failed messages are redelivered after their backoff.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final

@@ -7,8 +7,6 @@ the inbox keeps each message so that you can rerun it. To match that, Powertools
 The bytes that gzip saves in S3 are measured here too, with an order of 2 MB.
 """
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Iterator

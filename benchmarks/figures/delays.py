@@ -6,8 +6,6 @@ queue is measured. The sweep runs on a whole core. A function has a share of one
 allows on that share is reported too.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import defaultdict

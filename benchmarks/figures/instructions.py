@@ -6,8 +6,6 @@ A typed handler and a middleware are compared with a plain handler that calls ``
 for a whole message with an inline payload, on made-up clients, so boto3's instructions don't dilute the difference.
 """
 
-from __future__ import annotations
-
 import copy
 import gc
 import io

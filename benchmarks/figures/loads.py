@@ -9,8 +9,6 @@ Both handlers that skip bad rows must store the same rows. One halves a failed `
 other takes a savepoint for each row. The bad rows are evenly spaced and repeat a key, so only the server can find them.
 """
 
-from __future__ import annotations
-
 import csv
 import gc
 import hashlib

@@ -1,7 +1,5 @@
 """Measures how much faster the outbox relay sends events than a baseline that makes one request at a time."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final, cast

@@ -4,8 +4,6 @@ Both sides upload the file in parts and download it in ranges, over TLS to a rea
 each direction. The boto3 side uses `upload_file` and `download_fileobj`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import resource

@@ -1,7 +1,5 @@
 """Checks that ten large payloads on threads fit in 512 MiB."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import resource

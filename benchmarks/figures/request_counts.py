@@ -1,7 +1,5 @@
 """Checks the exact number of AWS requests for each step, and of round trips to a PostgreSQL inbox."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections import Counter

@@ -5,8 +5,6 @@ the loop converts each row as it reads `open_text()`. `benchmarks.row_files` has
 the best of alternating rounds.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from collections import deque

@@ -5,8 +5,6 @@ worker and the loop handle one message at a time. Against fanferro, both sides h
 and SQS responds in 80 ms and DynamoDB in 20 ms.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

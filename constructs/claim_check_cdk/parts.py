@@ -3,8 +3,6 @@
 You can replace any of these parts with your own construct, if the construct implements the matching protocol.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Protocol, runtime_checkable
 

@@ -11,8 +11,6 @@ redrive, and ``audit`` is extra time to keep the payload at the end. `RetentionP
 All durations are in seconds. S3 expires objects by whole days, so `RetentionPlan.days` is rounded up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, fields
 from typing import Final

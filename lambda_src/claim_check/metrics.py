@@ -1,7 +1,5 @@
 """The names of the library's CloudWatch metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

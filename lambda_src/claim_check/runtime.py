@@ -1,7 +1,5 @@
 """Time and waiting: injectable clocks, deadlines, retries of a call, and state that a fork must not inherit."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

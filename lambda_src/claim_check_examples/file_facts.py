@@ -1,7 +1,5 @@
 """Detects a file's type and counts the rows of a CSV file, in constant memory."""
 
-from __future__ import annotations
-
 import codecs
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """The *inventory* example keeps one row per object in a bucket, written in the same transaction as the ledger."""
 
-from __future__ import annotations
-
 import os
 from functools import cache
 from typing import Final

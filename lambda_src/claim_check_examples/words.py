@@ -1,7 +1,5 @@
 """Finds the distinct words in a text of any length."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from typing import Final, TextIO

@@ -1,7 +1,5 @@
 """Fixtures for the documentation tests."""
 
-from __future__ import annotations
-
 import importlib.util
 import sys
 from types import ModuleType

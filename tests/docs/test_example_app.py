@@ -1,7 +1,5 @@
 """The example app is as the manual describes it. The template tests leave these facts open, for those who change it."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The guide's two functions work on the emulator with only their grants, and a topic's messages open too."""
 
-from __future__ import annotations
-
 import json
 
 import aws_cdk as cdk

@@ -1,7 +1,5 @@
 """The pages about PostgreSQL and its ORMs: their examples do what they say."""
 
-from __future__ import annotations
-
 import json
 from unittest.mock import Mock
 

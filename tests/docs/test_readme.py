@@ -1,7 +1,5 @@
 """The README, and the fork and the stacks that it links to. `test_tutorial.py` deploys its example."""
 
-from __future__ import annotations
-
 import os
 import re
 import runpy

@@ -1,7 +1,5 @@
 """The reference lists every public name, and its examples match the library's output."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import pkgutil

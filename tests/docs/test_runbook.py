@@ -1,7 +1,5 @@
 """The runbook has every entry that it needs, and its commands exist."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The container, handler, and numbers in the guide to workers are correct."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The example application fits into the quotas of a new account, and its idle cost can be calculated."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Sends canaries through a deployed pipeline in payloads, file names, and keys, and collects where they could leak."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """Runs each deployed function's tasks in its own role with IAM enforced, and changes its policies."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

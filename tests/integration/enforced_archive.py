@@ -1,7 +1,5 @@
 """The calls that the DLQ monitor must be allowed, and must be denied, with IAM enforced."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Calls that every function's role must be denied, although they work for the account's root user."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

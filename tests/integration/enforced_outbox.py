@@ -1,7 +1,5 @@
 """The calls that an outbox's functions must be allowed, and must be denied, with IAM enforced."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from dataclasses import replace

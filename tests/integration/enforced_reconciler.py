@@ -1,7 +1,5 @@
 """The calls that the reconciler must be allowed, and must be denied, with IAM enforced."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Every metric that an alarm watches is one that the code or AWS really emits."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Payloads, file names, and object keys don't leak from a deployed pipeline."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable, Mapping
 from contextlib import suppress

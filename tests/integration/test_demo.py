@@ -1,7 +1,5 @@
 """`make drill` and `make run` check their results."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Creating, updating, and destroying stacks on the emulator."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Direct uploads through the deployed HTTP API; the emulator verifies presigned signatures and checksums."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """``claim-check dlq`` as an operator uses it, against the deployed application."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

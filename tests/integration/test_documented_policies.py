@@ -1,7 +1,5 @@
 """Each command works with IAM enforced, in a role that has only what the permissions page lists for it."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

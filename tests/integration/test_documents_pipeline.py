@@ -1,7 +1,5 @@
 """Cases of the deployed documents pipeline beyond those of `make run`, which `test_enforced_roles.py` covers."""
 
-from __future__ import annotations
-
 import base64
 import json
 import uuid

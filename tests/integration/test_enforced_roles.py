@@ -4,8 +4,6 @@ The tests remove permissions from the roles one at a time, and check that the ca
 also try calls that each role must be denied. ``enforced_roles.md``, beside this file, lists the roles and the cases.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import re

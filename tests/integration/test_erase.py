@@ -1,7 +1,5 @@
 """``claim-check erase`` removes a tenant's data from every table, bucket, and queue, and keeps other tenants' data."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

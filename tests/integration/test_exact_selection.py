@@ -5,8 +5,6 @@ those of tenants and events, resemble each other. Each command, and the redrive 
 selection: all that it names must have changed, and nothing else. A history follows from its seed alone.
 """
 
-from __future__ import annotations
-
 import html
 import json
 import os

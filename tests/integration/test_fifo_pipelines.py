@@ -1,7 +1,5 @@
 """On the emulator, FIFO pipelines dead-letter or block on a failure, unlike a naive consumer."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The ingests, deployed: S3's real notifications, and crafted ones through the real queue."""
 
-from __future__ import annotations
-
 import json
 import random
 import uuid

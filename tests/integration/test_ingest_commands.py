@@ -1,7 +1,5 @@
 """``claim-check ingest`` and the composed ingester, against the emulator."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The orders on the emulator: outbox rows through the real stream, mapping, relay and sweep."""
 
-from __future__ import annotations
-
 import json
 import time
 import uuid

@@ -3,8 +3,6 @@
 The tests run ten workloads on the emulator, count what each one uses and stores, and compare that with its estimate.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import math

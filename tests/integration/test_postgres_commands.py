@@ -1,7 +1,5 @@
 """The operator's commands work the same with a PostgreSQL inbox and outbox as with DynamoDB."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

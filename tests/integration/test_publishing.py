@@ -1,7 +1,5 @@
 """With real adapters, the producer and its entry point make the expected requests and send the right messages."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import io

@@ -1,7 +1,5 @@
 """The deployed reconciler and ``claim-check reconcile`` classify one payload of every kind."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import uuid

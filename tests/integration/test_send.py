@@ -1,7 +1,5 @@
 """``claim-check send`` finds the deployed application, and publishes to it."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """``claim-check status`` and ``inbox`` report on the deployed application."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

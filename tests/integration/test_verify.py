@@ -1,7 +1,5 @@
 """``claim-check verify`` passes for the deployed application, and detects two ways of breaking it."""
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -1,7 +1,5 @@
 """``claim-check verify`` for a pipeline behind a topic, an event bus and an outbox."""
 
-from __future__ import annotations
-
 import json
 
 import aws_cdk as cdk

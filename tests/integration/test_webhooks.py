@@ -1,7 +1,5 @@
 """Webhooks on the emulator, with a real HTTPS server: one endpoint works, another does not."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import runpy

@@ -1,7 +1,5 @@
 """The operator's commands in a process that imitates Windows."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

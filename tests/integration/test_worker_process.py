@@ -1,7 +1,5 @@
 """``claim-check worker`` as a real process: signals, kills, long handlers, zombies."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -4,8 +4,6 @@ Each scenario leaves a pipeline in the middle of its work. A sample is everythin
 Never edit or record again the samples of a release.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

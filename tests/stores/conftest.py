@@ -1,7 +1,5 @@
 """Fixtures that run the same tests against the in-memory fakes, and the DynamoDB and PostgreSQL adapters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

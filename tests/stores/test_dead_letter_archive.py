@@ -1,7 +1,5 @@
 """The contract that every `DeadLetterArchive` must meet."""
 
-from __future__ import annotations
-
 import uuid
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Every `InboxReader` reads rows by key, open rows by state (oldest change first), and completed rows by time."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The contract that every `InboxTable` must meet: the gate, conditional writes, and transactions."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import itertools

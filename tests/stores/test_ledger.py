@@ -1,7 +1,5 @@
 """The contract that every ledger must meet: atomic conditional writes, ordered reads, and failure counts."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The contract that every `MessageQueue` must meet for senders."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The contract that every `ObjectListing` must meet."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Every `ObjectReader` returns either exactly the requested object, or nothing."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass

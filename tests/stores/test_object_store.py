@@ -1,7 +1,5 @@
 """The contract that every `ObjectStore` must meet."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import uuid

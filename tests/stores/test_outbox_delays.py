@@ -1,7 +1,5 @@
 """Delayed events in every outbox store: they're never early, keep their order, and hold up no other event."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from itertools import islice

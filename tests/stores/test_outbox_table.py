@@ -1,7 +1,5 @@
 """The contract that every `OutboxStore` must meet: leases, fenced writes, group order, and transactions."""
 
-from __future__ import annotations
-
 import itertools
 import uuid
 from collections.abc import Callable, Iterator

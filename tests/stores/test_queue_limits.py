@@ -1,7 +1,5 @@
 """A worker's ``retry_for``, and a handler's wait, are compared with the attributes of the queue."""
 
-from __future__ import annotations
-
 import json
 import uuid
 

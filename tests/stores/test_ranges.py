@@ -1,7 +1,5 @@
 """Large objects are read in ranges: in order, of one version, and no further ahead than memory allows."""
 
-from __future__ import annotations
-
 import os
 import uuid
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """The contract that every `MessageQueue` must meet for receivers."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Callable

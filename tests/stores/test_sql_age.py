@@ -4,8 +4,6 @@ The server reports the pages that each statement touched, so the test needs no l
 source has SQL for our tables that `work` never runs, or if the schema has a table that `age` doesn't fill.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import re

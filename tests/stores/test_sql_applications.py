@@ -1,7 +1,5 @@
 """Django, SQLAlchemy and asynchronous psycopg: an outbox in their transactions, and handlers that use them."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import sqlite3

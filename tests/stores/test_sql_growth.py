@@ -1,7 +1,5 @@
 """How much PostgreSQL reads for a relay or a command when a table grows tenfold, even with outdated statistics."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 from functools import partial

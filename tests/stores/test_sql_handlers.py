@@ -1,7 +1,5 @@
 """Whatever a handler does with its connection, either all of its writes commit with the message, or none do."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count

@@ -1,7 +1,5 @@
 """The PostgreSQL tables are created once, migrate atomically, and work with older versions and restricted roles."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

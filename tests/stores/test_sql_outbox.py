@@ -1,7 +1,5 @@
 """An outbox in PostgreSQL from end to end: an application's transactions, and the relays that send their messages."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

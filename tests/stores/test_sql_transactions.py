@@ -1,7 +1,5 @@
 """A handler's PostgreSQL writes commit in one transaction with the inbox row, whatever goes wrong."""
 
-from __future__ import annotations
-
 import gc
 import os
 import re

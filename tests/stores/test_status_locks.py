@@ -1,7 +1,5 @@
 """``claim-check status`` lists each PostgreSQL session that blocks handlers exactly once."""
 
-from __future__ import annotations
-
 import json
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

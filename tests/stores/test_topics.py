@@ -1,7 +1,5 @@
 """Publishing to topics and event buses, which deliver to many queues."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from dataclasses import replace

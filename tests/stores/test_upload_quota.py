@@ -1,7 +1,5 @@
 """The upload API's request counter, on the emulator."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from dataclasses import replace

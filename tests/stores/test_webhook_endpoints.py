@@ -1,7 +1,5 @@
 """The in-memory and DynamoDB tables of webhook endpoints behave the same way."""
 
-from __future__ import annotations
-
 import uuid
 from dataclasses import replace
 from unittest.mock import Mock

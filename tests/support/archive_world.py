@@ -1,7 +1,5 @@
 """Helpers that run the archive job on fakes, and inspect the DLQ and the archive."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 A canary is found whether it's plain, JSON-escaped, URL-encoded, or in Base64.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import traceback

@@ -1,7 +1,5 @@
 """Faults for tests with real processes: kills, dropped connections, and database crashes."""
 
-from __future__ import annotations
-
 import os
 import selectors
 import signal

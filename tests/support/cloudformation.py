@@ -227,7 +227,7 @@ def _deploy_stack(
     return describe(aws, name)
 
 
-def _find_stack(aws: EmbeddedAws, name: str) -> "StackTypeDef | None":
+def _find_stack(aws: EmbeddedAws, name: str) -> StackTypeDef | None:
     try:
         return aws.cloudformation.describe_stacks(StackName=name)["Stacks"][0]
     except ClientError as error:

@@ -1,7 +1,5 @@
 """A pipeline on the emulator whose producers compress."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from typing import Any

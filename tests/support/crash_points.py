@@ -1,7 +1,5 @@
 """Injects a crash or a failure at each call to a store in turn."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Runs ``claim-check dlq`` on the fakes."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A pipeline on fakes with dead-lettered messages in its DLQ, and the operator's view of it."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Turns the operator's part of the permissions page into IAM statements, so that tests grant exactly what it says."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """A pipeline that loads the files of two partners, in memory."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The examples of the documentation, as modules and as templates."""
 
-from __future__ import annotations
-
 import importlib.util
 from pathlib import Path
 from types import ModuleType

@@ -1,7 +1,5 @@
 """A pipeline on the emulator for Amazon's Extended Clients, with one bucket for this library and one for them."""
 
-from __future__ import annotations
-
 import json
 import uuid
 from dataclasses import dataclass, field

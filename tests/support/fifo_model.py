@@ -24,8 +24,6 @@ Each name of `BUGS` breaks one rule on purpose, and its scenario must then fail.
 Run: python -m tests.support.fifo_model [--bug NAME]
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections import deque

@@ -1,7 +1,5 @@
 """A producer for an in-memory FIFO queue."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An in-memory pipeline that also receives messages from Amazon's Extended Clients, which have their own bucket."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping

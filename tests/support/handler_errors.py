@@ -1,7 +1,5 @@
 """Errors that test handlers raise."""
 
-from __future__ import annotations
-
 from claim_check.errors import PermanentError
 
 

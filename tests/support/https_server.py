@@ -1,7 +1,5 @@
 """A real HTTPS server that misbehaves."""
 
-from __future__ import annotations
-
 import time
 from contextlib import AbstractContextManager
 from pathlib import Path

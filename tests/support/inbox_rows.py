@@ -1,7 +1,5 @@
 """Inbox rows for tests."""
 
-from __future__ import annotations
-
 import uuid
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """An ingester with an in-memory bucket, ledger, queue, and target table."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ depth first, so that every interleaving is run once, and each always the same wa
 other runs take a sample of random schedules, always the same ones.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

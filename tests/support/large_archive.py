@@ -1,7 +1,5 @@
 """A simulated dead-letter archive of any size, which generates its responses and records each request."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -3,8 +3,6 @@
 The frozen owner's clock does not show that its lease has ended, so nothing but the store can stop it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace

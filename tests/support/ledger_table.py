@@ -1,7 +1,5 @@
 """Creates an `S3Ingest` ledger table in the emulator."""
 
-from __future__ import annotations
-
 from claim_check.aws.session import Clients
 from claim_check.spec.tables import PARTITION_KEY, SORT_KEY
 

@@ -1,7 +1,5 @@
 """A CSV file that a handler loads into a real store with ``tx.load``, and checks of the result."""
 
-from __future__ import annotations
-
 import csv
 from collections import Counter
 from contextlib import closing, contextmanager

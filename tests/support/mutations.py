@@ -1,7 +1,5 @@
 """Mutates SQS records, and checks the invariants after a consumer has processed them."""
 
-from __future__ import annotations
-
 import copy
 import json
 import random

@@ -1,7 +1,5 @@
 """Outages in fake time, and Lambda's poller, which keeps invoking a consumer through them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any

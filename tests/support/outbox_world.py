@@ -1,7 +1,5 @@
 """An outbox on fakes, with an application that stages events, and the relays and sweeps that publish them."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Helpers that read the documentation's pages and code blocks."""
 
-from __future__ import annotations
-
 import json
 import re
 import runpy

@@ -1,7 +1,5 @@
 """Handlers and messages that fail in each of the ways that the consumer's protocol covers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from claim_check.consume.processor import Handler

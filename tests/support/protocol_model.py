@@ -27,8 +27,6 @@ Each name of `BUGS` breaks one rule on purpose, and some scenario must then fail
 Run: python -m tests.support.protocol_model [--bug NAME]
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections import deque

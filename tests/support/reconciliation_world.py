@@ -1,7 +1,5 @@
 """Fakes for tests of payload reconciliation: a bucket, two consumers, an outbox, and events in any state."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

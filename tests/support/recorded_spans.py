@@ -1,7 +1,5 @@
 """Spans as OpenTelemetry's SDK records them. Importing this module switches the library's traces on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """The commands in the runbook and in the pages that it refers operators to."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Files to send, and a queue in memory that receives them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from claim_check.payloads.writer import PayloadWriter

@@ -1,7 +1,5 @@
 """An executor without threads, so that a random history can be repeated."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Two pipelines that share their inbox, bucket and dead-letter queue, and in PostgreSQL their outbox."""
 
-from __future__ import annotations
-
 import json
 import uuid
 

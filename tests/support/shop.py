@@ -1,7 +1,5 @@
 """A shop in an emulator of its own, and its orders."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator, Mapping

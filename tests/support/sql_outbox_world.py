@@ -1,7 +1,5 @@
 """An outbox in PostgreSQL with its relays."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """A consumer on fakes, as ``claim-check status`` and ``claim-check inbox`` find it."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A pipeline on the emulator whose whole contents can be saved as JSON, and restored for another version."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

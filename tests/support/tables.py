@@ -1,7 +1,5 @@
 """Tables of inbox or outbox rows in the emulator."""
 
-from __future__ import annotations
-
 import uuid
 from typing import Any
 

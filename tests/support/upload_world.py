@@ -1,7 +1,5 @@
 """An in-memory pipeline with direct uploads."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable

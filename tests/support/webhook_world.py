@@ -1,7 +1,5 @@
 """An in-memory webhook pipeline, whose requests are recorded instead of sent."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

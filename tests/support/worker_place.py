@@ -1,7 +1,5 @@
 """The queue, bucket and tables of a worker process in the emulator."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

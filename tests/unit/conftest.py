@@ -1,7 +1,5 @@
 """The default fakes for the consumer's unit tests. A test file can override `world`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.harness import Fakes

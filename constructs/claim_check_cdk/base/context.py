@@ -1,7 +1,5 @@
 """Refuses the context key with which an app kept the defaults of 0.1."""
 
-from __future__ import annotations
-
 from typing import Final
 from weakref import WeakSet
 

@@ -1,7 +1,5 @@
 """Duration constants in seconds, and helpers that convert and format durations."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from aws_cdk import Duration

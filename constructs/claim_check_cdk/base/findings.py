@@ -4,8 +4,6 @@ Users acknowledge a finding as ``claim-check:<ID>``, so an ID must never change.
 them all.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final
 from uuid import uuid4

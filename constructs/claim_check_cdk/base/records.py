@@ -4,8 +4,6 @@ A record holds what no template shows, such as the queue that a monitor is meant
 is defined beside the construct that writes it, or an internal object that already has those facts as attributes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -4,8 +4,6 @@ Several constructs can wrap the same bucket, queue, or table, so facts are recor
 the wrapping construct. The facts are read at synthesis, so the order of recording doesn't matter.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ equal strings, so checks can compare them with ``==``.
 Each property of a construct is a round trip to Node.js, and many checks ask for the same ones, so lookups are cached.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

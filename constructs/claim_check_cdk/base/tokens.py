@@ -4,8 +4,6 @@ A deploy-time token can't be compared, so the ``known`` functions return None fo
 functions create tokens for values that are computed at synthesis, once the whole app has been defined.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Protects S3 buckets with policies, grants access to their objects, and empties those that are destroyed."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Creates the private, encrypted buckets that don't hold payloads, such as the one for access logs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Wraps a plain S3 bucket that is passed to a pipeline, and that may also hold the app's own objects."""
 
-from __future__ import annotations
-
 from claim_check.spec.object_keys import PAYLOAD_PREFIX
 from claim_check_cdk.buckets.payload_bucket import PayloadBucket
 

@@ -1,7 +1,5 @@
 """Options for accepting messages from other producers, and a bucket for Amazon's Extended Client Libraries."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeGuard, cast

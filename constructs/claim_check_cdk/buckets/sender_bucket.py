@@ -1,7 +1,5 @@
 """Wraps another producer's bucket, from which a pipeline reads payloads without changing the bucket."""
 
-from __future__ import annotations
-
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
 from constructs import Construct

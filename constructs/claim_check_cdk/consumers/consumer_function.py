@@ -1,7 +1,5 @@
 """Checks and configures a Lambda function that consumes or publishes a pipeline's events, whoever created it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """The event source mapping from a queue to its consumer, and whatever else reads that queue."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

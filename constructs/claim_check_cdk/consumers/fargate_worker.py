@@ -1,7 +1,5 @@
 """Runs ``claim-check worker`` in the app's own Fargate service, sized for its task and scaled on its backlog."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 from dataclasses import replace

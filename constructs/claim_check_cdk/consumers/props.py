@@ -1,7 +1,5 @@
 """The options that `ClaimCheckPipeline` and `S3Ingest` share. `QueueConsumer` applies them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The ledger table, which records the last event that was applied to each object."""
 
-from __future__ import annotations
-
 from aws_cdk import Duration
 from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_iam as iam

@@ -5,8 +5,6 @@ pipeline shouldn't have either. It runs during deployment, because a private dat
 through a tunnel.
 """
 
-from __future__ import annotations
-
 from typing import Final, Unpack, cast
 
 from aws_cdk import CfnResource, Duration, Stack, triggers

@@ -1,7 +1,5 @@
 """A pipeline whose handler delivers events to HTTPS endpoints."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

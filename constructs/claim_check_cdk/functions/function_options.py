@@ -1,7 +1,5 @@
 """The options of every construct that has a function, and the defaults and checks for ``function_options``."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the constructs record about a Lambda function, whoever created it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Finds and checks the code and dependencies that the user adds to a function's asset."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass

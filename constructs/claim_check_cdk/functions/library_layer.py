@@ -1,7 +1,5 @@
 """Packages the library as a Lambda layer, for functions that users package themselves."""
 
-from __future__ import annotations
-
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 

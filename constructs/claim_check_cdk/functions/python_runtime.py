@@ -1,7 +1,5 @@
 """The Lambda runtime that the library needs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from aws_cdk import aws_lambda as lambda_

@@ -4,8 +4,6 @@ The space needed is payload size x concurrent records x expansion. `PayloadAcces
 memory or temporary storage. Sizes are in bytes unless a name says MiB.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Final

@@ -4,8 +4,6 @@ A version keeps the environment that it was published with. The CDK publishes an
 changes, but a replaced queue has the same ``Ref`` there, so an alias would keep using the old queue's URL.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from typing import Final

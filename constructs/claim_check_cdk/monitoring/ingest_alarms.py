@@ -1,7 +1,5 @@
 """The alarm rules for an S3 ingest's queues, ingester, and reconciliation."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from aws_cdk import aws_lambda as lambda_

@@ -1,7 +1,5 @@
 """The ``metric_*`` methods of a pipeline."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TypedDict, Unpack
 

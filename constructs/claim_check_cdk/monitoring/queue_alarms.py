@@ -1,7 +1,5 @@
 """The alarms that pipelines and ingests share: on a queue, its dead-letter queue (DLQ), and the routes to it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Final, cast

@@ -4,8 +4,6 @@ Only a module's top-level statements count. An import that is lazy, inside a fun
 ``with`` is treated as optional.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import warnings

@@ -1,7 +1,5 @@
 """The versions of Lambda's Python runtimes, and the modules that they provide by themselves."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final
 

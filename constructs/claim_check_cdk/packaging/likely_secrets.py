@@ -1,7 +1,5 @@
 """Detects files in a code folder that look like secrets."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds wheels from the members of a uv workspace, which uv doesn't let a project replace with prebuilt wheels."""
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Reads the pip, Poetry, and PDM settings that affect a project's dependencies, but that uv ignores."""
 
-from __future__ import annotations
-
 import configparser
 import os
 import re

@@ -5,8 +5,6 @@ this check, the build folder or uv's cache would supply the old code unnoticed. 
 place, because that would defeat the hashes, and the lock may lack its dependencies.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Creates the archive that a ``dead_letter_retention`` of more than 14 days needs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A scheduled function that samples a dead-letter queue, and can archive its messages beyond the 14-day SQS limit."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass

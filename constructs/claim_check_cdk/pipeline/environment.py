@@ -1,7 +1,5 @@
 """The environment variables through which a pipeline's producers and consumer get its resources and options."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final

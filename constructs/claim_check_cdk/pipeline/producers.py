@@ -1,7 +1,5 @@
 """Configures the Lambda functions that publish to a pipeline, and remembers where each one publishes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The options that a pipeline has beyond `ConsumerProps`, and the checks of those that contradict each other."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Annotated, Any, Final, TypedDict

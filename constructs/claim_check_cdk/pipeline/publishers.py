@@ -1,7 +1,5 @@
 """What the constructs record about those who publish a pipeline's events."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """What a pipeline tells other constructs, and the rules, about the messages that it receives."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

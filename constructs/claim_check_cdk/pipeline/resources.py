@@ -1,7 +1,5 @@
 """Creates each of a pipeline's resources from its options, unless the app has passed one of its own."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from aws_cdk import Duration

@@ -1,7 +1,5 @@
 """Grants permission to publish to an event bus, including from another account."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from typing import Final, cast

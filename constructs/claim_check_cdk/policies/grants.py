@@ -1,7 +1,5 @@
 """Grants on queues and KMS keys, including those that need a resource policy because they cross accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, cast
 

@@ -1,7 +1,5 @@
 """The role through which a pipeline with ``isolate_tenants`` reads payloads."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, cast
 

@@ -1,7 +1,5 @@
 """Reads IAM policy statements in their JSON form."""
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The base class for buckets and tables that keep data for as long as a queued message can refer to it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Protocol, runtime_checkable

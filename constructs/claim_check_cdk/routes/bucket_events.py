@@ -3,8 +3,6 @@
 See `docs/internals/decisions.md#partner-files-arrive-through-eventbridge`.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from aws_cdk import Aws, Stack, Stage

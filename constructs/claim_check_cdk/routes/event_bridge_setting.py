@@ -9,8 +9,6 @@ A bucket has one notification configuration, which can only be replaced as a who
 The last one is used unless the bucket's template has one of the others, which would overwrite it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, cast
 

@@ -1,7 +1,5 @@
 """Key filters, which select the objects to ingest, and their translation for S3, EventBridge, and IAM."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ consumer creates a cycle. Only the final template reveals such a cycle, so the d
 when the constructs are created.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

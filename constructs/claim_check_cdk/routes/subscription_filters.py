@@ -3,8 +3,6 @@
 Anything that is known only at deployment passes. The CDK leaves None out of a template, so it's ignored here too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

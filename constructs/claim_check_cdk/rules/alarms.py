@@ -1,7 +1,5 @@
 """Checks that alarms can trigger, and that someone hears of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Checks that a function runs on the platform that its packages were installed for."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator
 from pathlib import Path

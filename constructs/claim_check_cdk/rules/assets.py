@@ -1,7 +1,5 @@
 """Checks that Lambda can deploy and run a function's built asset, and that the asset seems to hold no secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Checks that a bucket's events reach the queue of the ingest or pipeline that watches it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Final, cast

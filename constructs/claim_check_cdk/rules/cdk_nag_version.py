@@ -1,7 +1,5 @@
 """Refuses cdk-nag 2, which pip can't rule out, because cdk-nag is optional."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from importlib import metadata

@@ -1,7 +1,5 @@
 """Checks that consumers don't take each other's messages, names, or resources."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from aws_cdk import Stack

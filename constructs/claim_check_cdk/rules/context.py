@@ -1,7 +1,5 @@
 """Checks an app's ``claim-check:`` context keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from difflib import get_close_matches
 from typing import Final

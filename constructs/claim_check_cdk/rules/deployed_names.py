@@ -1,7 +1,5 @@
 """Predicts the names and ARNs that resources will have once they're deployed, and spells them for comparison."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Finds everything in the templates that runs the library, and reads its settings from its environment variables."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Checks that a `DlqMonitor` watches the right consumer, and that its archive keeps messages for the right time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from aws_cdk import aws_sqs as sqs

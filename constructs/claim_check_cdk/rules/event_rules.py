@@ -1,7 +1,5 @@
 """Checks EventBridge rules against their quotas, and against the policies of their targets."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

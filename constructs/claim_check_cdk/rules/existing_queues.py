@@ -1,7 +1,5 @@
 """Checks a `MessageQueue`'s arguments against the existing queues that it wraps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from aws_cdk import Duration, Size

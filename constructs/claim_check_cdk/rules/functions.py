@@ -1,7 +1,5 @@
 """Template checks for the Lambda functions and ECS tasks that run the library."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

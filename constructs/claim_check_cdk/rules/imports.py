@@ -1,7 +1,5 @@
 """Checks at synthesis that a function's asset has every module that its handlers import."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Iterator, Mapping

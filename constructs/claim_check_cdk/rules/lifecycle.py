@@ -1,7 +1,5 @@
 """Checks that a bucket's lifecycle rules keep objects until their retention plan ends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Template checks for the event source mappings that invoke consumers and relays."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Runs every rule on the records that it's for, and reports the findings."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -3,8 +3,6 @@
 Older and newer copies write and read these too, so never change or add a kind or a field. Use `record` instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Verifies that a template grants each consumer and relay the IAM permissions that its settings require."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Whether a topic delivers is read from the queue's policy, not from subscriptions
 or another app, sets up without `ClaimCheckPipeline.subscribe`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final

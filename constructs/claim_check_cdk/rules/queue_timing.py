@@ -1,7 +1,5 @@
 """Checks that a message stays hidden while it's processed, and reaches a dead-letter queue (DLQ) before it expires."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Checks that the pipelines that receive a publisher's events can use them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from claim_check_cdk.base.registry import Registry, is_same_resource

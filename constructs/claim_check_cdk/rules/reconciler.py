@@ -4,8 +4,6 @@ A payload is deleted once all listed consumers have completed its event. So a mi
 that never receives an event keeps its payload from being deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

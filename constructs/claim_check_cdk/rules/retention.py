@@ -1,7 +1,5 @@
 """Checks that a bucket or table keeps its data for as long as the final settings of its queues require."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Checks that a function's final runtime can run the library."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from claim_check_cdk.base.templates import Resource

@@ -1,7 +1,5 @@
 """Checks the buckets that other producers write to, and that a pipeline only reads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

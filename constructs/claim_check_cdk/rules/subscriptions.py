@@ -1,7 +1,5 @@
 """Checks that a subscription's filters can match the library's events, and suit both AWS and the pipeline."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The VPC that a function runs in, and that VPC's endpoints."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from aws_cdk import Stack

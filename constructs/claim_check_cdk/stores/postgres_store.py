@@ -1,6 +1,6 @@
 """A PostgreSQL database that stores inbox and outbox rows next to an application's own tables."""
 
-from __future__ import annotations
+from __future__ import annotations  # or `checks_arguments` would resolve the lazy imports
 
 import re
 from collections.abc import Sequence
@@ -9,13 +9,13 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from aws_cdk import Stack
-from aws_cdk import aws_dsql as dsql
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
-from aws_cdk import aws_rds as rds
-from aws_cdk import aws_secretsmanager as secretsmanager
 from constructs import Construct, IConstruct
+lazy from aws_cdk import aws_dsql as dsql
+lazy from aws_cdk import aws_rds as rds  # takes 0.7 s, which apps without a database shouldn't pay
+lazy from aws_cdk import aws_secretsmanager as secretsmanager
 
 from claim_check_cdk.base.acknowledgements import default_policy
 from claim_check_cdk.base.arguments import checks_arguments

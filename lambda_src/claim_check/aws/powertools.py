@@ -1,7 +1,5 @@
 """Uses Powertools to write JSON logs, and metrics in CloudWatch embedded metric format."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

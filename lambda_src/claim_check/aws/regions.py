@@ -1,7 +1,5 @@
 """Extracts the Region from a queue URL or an ARN. SQS ignores a queue URL's host, so the client's Region must match."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads the webhook signing secret from Secrets Manager."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any
 

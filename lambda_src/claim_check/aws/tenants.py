@@ -4,8 +4,6 @@ The credentials come from a second role. With STS ``GetScopedCredentials``, the 
 every payload, and a handler that created its own client would get that access too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar, copy_context
 from functools import lru_cache, partial

@@ -1,7 +1,5 @@
 """Publishes to SNS topics and EventBridge event buses, which fan one message out to many queues."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

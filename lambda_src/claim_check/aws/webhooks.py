@@ -1,7 +1,5 @@
 """The handler that delivers webhooks in a `WebhookDelivery` function."""
 
-from __future__ import annotations
-
 import os
 from functools import cache
 

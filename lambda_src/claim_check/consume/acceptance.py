@@ -5,8 +5,6 @@ idempotency key was already used for different content, and `payload_reader`, if
 wrong media type.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from claim_check.consume.outcomes import Reading

@@ -3,8 +3,6 @@
 For the inbox row's part in that, see `claim_check.consume.giving_up`.
 """
 
-from __future__ import annotations
-
 import binascii
 import json
 from collections.abc import Mapping

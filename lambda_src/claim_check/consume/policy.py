@@ -7,8 +7,6 @@ Start at `decide`, which consumers and ingesters both use. Nothing here does I/O
 in for that time, because a crash, a duplicate, ``Retry-After``, or a circuit breaker changes the delays.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Describes an error for the log, the inbox row, and the DLQ, without anything that could be confidential."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Fits a message's delays to what SQS does: it counts receives, holds back FIFO groups, and deletes old messages."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable

@@ -4,8 +4,6 @@ With one message at a time, the handler has the invocation's own thread, so the 
 Lambda's timeout then leaves no trace of where the handler was, so another thread records that just before.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Computes the deadline for redriving a dead-lettered message, for the CLI, the console, and the monitor."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

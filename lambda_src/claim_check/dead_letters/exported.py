@@ -3,8 +3,6 @@
 The files have fixed names. `ENVELOPE_FILE` is written last, so a folder without it is incomplete.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, replace

@@ -5,8 +5,6 @@ forge everything else about a message. If a copy had another message's deduplica
 without delivering it, and the redrive would then delete the original.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

@@ -14,8 +14,6 @@ Once S3 has deleted a version, a completed row for that version can't be found. 
 the links in advance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, replace
 from enum import Enum, auto

@@ -4,8 +4,6 @@ Such a message is usually an S3 notification. It can also be an envelope from th
 files that are already in the bucket, and ``inbox rerun`` sends them for files to process again.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Handles S3 notifications that list several files, no file to load, or a file that was uploaded before."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 

@@ -11,8 +11,6 @@ version. If the inbox shows that a load of the file has begun, the consumer proc
 Otherwise it only logs a warning, because the older version may have been loaded long ago.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@ The compressed bytes are stored as a string, with seven bits per character. This
 See docs/internals/decisions.md#completed-rows-keep-their-message.
 """
 
-from __future__ import annotations
-
 import math
 import zlib
 from collections.abc import Mapping

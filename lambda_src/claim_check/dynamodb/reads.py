@@ -11,8 +11,6 @@ A version number in each item would add an attribute to the user's items, and wo
 increment it. Comparing the attributes works with every table and every writer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Only DynamoDB's message tells the causes apart. It's never passed on, because it can quote an item's values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

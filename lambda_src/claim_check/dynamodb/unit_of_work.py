@@ -3,8 +3,6 @@
 Nothing is locked. Instead, each read becomes a condition of the commit, and the handler is called again if one fails.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections import Counter

@@ -1,7 +1,5 @@
 """Builds the envelope of a foreign message, from its fields and the consumer's defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final

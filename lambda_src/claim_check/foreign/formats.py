@@ -4,8 +4,6 @@ A hand-written claim is a JSON object with an ID and a payload's bucket, key, si
 can contain one. An invalid field raises a `PermanentError` that names it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -10,8 +10,6 @@ The formats are tried in this order:
 Whatever the format, `claim_check.consume.acceptance` then checks the tenant, event type, bucket, and key.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import suppress

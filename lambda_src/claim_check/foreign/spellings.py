@@ -3,8 +3,6 @@
 Unrecognized values are left unchanged, so that envelope validation rejects them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, datetime

@@ -7,8 +7,6 @@ It waits with a timer, not a barrier, because a message that needs a waiting one
 arrive. The timer counts ticks, which don't add up while the process is frozen, and go on if a test freezes the clock.
 """
 
-from __future__ import annotations
-
 import decimal
 import inspect
 import sys

@@ -11,8 +11,6 @@ A repeated call doesn't use up an attempt. The handler is called again in these 
 - The handler was aborted to avoid downloading the payload again while a SQL transaction was open.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final, NoReturn
 

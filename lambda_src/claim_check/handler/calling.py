@@ -4,8 +4,6 @@ A `Router` must have a route for the message. If the handler is decorated with `
 match the claim that the application recorded.
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 from collections.abc import Awaitable, Callable, Mapping

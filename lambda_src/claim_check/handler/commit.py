@@ -4,8 +4,6 @@ Retrying is safe because every commit is conditional on the inbox row: once one 
 apply the writes again. See docs/internals/protocol.md#at-the-commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Keeps one message's state from the next: context variables and `decimal` settings."""
 
-from __future__ import annotations
-
 import decimal
 import sys
 from collections.abc import Callable

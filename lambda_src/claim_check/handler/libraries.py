@@ -3,8 +3,6 @@
 The code for an ORM is loaded only once the application has imported that ORM.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The message that a handler receives."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from copy import copy
 from datetime import datetime

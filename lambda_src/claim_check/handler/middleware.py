@@ -1,7 +1,5 @@
 """Runs a handler inside the application's context managers, which can replace its error but not suppress it."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, suppress

@@ -5,8 +5,6 @@ they're committed later than their batch. The statements are reported by `privat
 `private_apis.sqlalchemy_engines`.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Remembers a transaction's calls that failed because of an outage, in case the handler catches the error."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from typing import Final

@@ -1,7 +1,5 @@
 """Reads from a handler's annotations which parameters get the parsed payload, the message, and the transaction."""
 
-from __future__ import annotations
-
 import re
 import sys
 import typing

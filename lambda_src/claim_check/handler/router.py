@@ -1,7 +1,5 @@
 """Dispatches each message to the handler for its event type."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import Any, Final

@@ -5,8 +5,6 @@ savepoint. A context variable tells those writes from the block's own, because t
 it. A plain thread inherits nothing, so its writes count as the block's own, unless the block is on a plain thread too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Decides which arguments a handler gets, and rejects a handler that can't take them."""
 
-from __future__ import annotations
-
 import inspect
 from annotationlib import Format
 from collections.abc import Callable

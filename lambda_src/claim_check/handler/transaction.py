@@ -1,7 +1,5 @@
 """What the ``tx`` of every store has in common. The library's side of it is in `unit_of_work`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Self
 

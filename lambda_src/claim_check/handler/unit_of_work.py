@@ -7,8 +7,6 @@ A handler may catch an error from ``tx``, or the error may be raised in a thread
 that means a write is missing is also recorded in the unit, and prevents the commit. See `refuse` and `Outages`.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import threading

@@ -4,8 +4,6 @@ Throughout, ``wanted`` is the row that the delivery is trying to write, with its
 docs/internals/protocol.md#at-the-gate.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final
 

@@ -10,8 +10,6 @@ Operators can't always get such a message from SQS:
 - SQS deletes a dead-lettered message weeks before its payload expires.
 """
 
-from __future__ import annotations
-
 import binascii
 import json
 import zlib

@@ -3,8 +3,6 @@
 Attributes aren't part of the `Envelope`, so they can't end up in an idempotency key, a fingerprint, or a log line.
 """
 
-from __future__ import annotations
-
 import binascii
 import json
 from collections.abc import Mapping

@@ -8,8 +8,6 @@ again. Each action is one conditional write, so only one can succeed.
 See docs/internals/protocol.md#before-the-gate.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Final
 

@@ -7,8 +7,6 @@ properties, starting with `InboxRow.status`, and a test keeps that code away fro
 See docs/internals/protocol.md#the-inbox-row.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from enum import Enum, auto

@@ -4,8 +4,6 @@ The database must provide three conditional writes: `InboxTable.take` for the ga
 commit, and `InboxTable.replace` for every other change to a row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace

@@ -12,8 +12,6 @@ the redriven message take over the row. At worst, the DLQ ends up with two copie
 See docs/internals/protocol.md#consuming-a-message.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Callable

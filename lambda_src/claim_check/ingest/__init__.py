@@ -12,8 +12,6 @@ the same transaction as the handler's writes, on the condition that the row hasn
 `claim_check.ingest.reconciliation` finds changes whose notifications never arrived.
 """
 
-from __future__ import annotations
-
 from claim_check.ingest.applying import ApplyDelete, ApplyPut
 from claim_check.ingest.events import ObjectChange, ObjectKey
 from claim_check.ingest.ingester import S3Ingester

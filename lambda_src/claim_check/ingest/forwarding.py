@@ -4,8 +4,6 @@ S3 cannot notify a FIFO queue, and an EventBridge rule has one fixed message gro
 function therefore forwards the events, and derives the group from the object's bucket and key.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

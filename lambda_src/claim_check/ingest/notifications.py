@@ -4,8 +4,6 @@ Notifications arrive through S3 → SQS, S3 → SNS → SQS (with or without raw
 keys are URL-encoded in S3's own notifications, but not in EventBridge events. They're decoded here, and nowhere else.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

@@ -6,8 +6,6 @@ unchanged and the bucket still matches the event. So the comparison needn't be e
 arriving while the reconciliation runs.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field

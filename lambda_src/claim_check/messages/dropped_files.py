@@ -3,8 +3,6 @@
 Whichever message announces a file, its tenant, event type, and event ID come from the object and the settings.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Converts an envelope to and from JSON. The format's version is 1, or 2 if the payload is compressed."""
 
-from __future__ import annotations
-
 import binascii
 from collections.abc import Mapping
 from dataclasses import asdict

@@ -5,8 +5,6 @@ could therefore give one tenant's event the content of another's. So all events 
 share a record of the content that the newest of them saw, however they're passed to the library later.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """Encodes documents as JSON payloads. The output must be deterministic, because the inbox compares payload hashes."""
 
-from __future__ import annotations
-
 import gc
 import json
 import math

@@ -4,8 +4,6 @@ A string over 1,024 characters or an integer over 64 bits raises ``InvalidEnvelo
 strings and numbers. Without these limits, a rejected write would look like an outage and be retried forever.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

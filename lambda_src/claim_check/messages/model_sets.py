@@ -4,8 +4,6 @@ Searching every value would take several times as long as writing it. So each cl
 fields can hold a set that pydantic writes by itself, and most classes have none.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import fields, is_dataclass

@@ -5,8 +5,6 @@ reports code that assumes that every claim has a hash. A claim's JSON form is he
 an envelope.
 """
 
-from __future__ import annotations
-
 import binascii
 import hashlib
 from collections.abc import Mapping

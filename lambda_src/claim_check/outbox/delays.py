@@ -1,7 +1,5 @@
 """Checks the ``deliver_at`` of an event that is being staged, and turns its row into a scheduled one."""
 
-from __future__ import annotations
-
 import math
 import re
 import threading

@@ -5,8 +5,6 @@ A group's rows share a partition of the index, so they're read in order. Wheneve
 the ``SCHEDULED`` state.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from typing import Final, Protocol

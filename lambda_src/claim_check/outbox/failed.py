@@ -1,7 +1,5 @@
 """Operator actions on unsent outbox rows: retry a row, end its backoff, or discard it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Literal

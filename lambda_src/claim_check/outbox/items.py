@@ -8,8 +8,6 @@ With a counter instead of the list, a transaction would fail whenever another tr
 and the handler would lose its work. The tradeoff is that DynamoDB's item size limits the list's length.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence

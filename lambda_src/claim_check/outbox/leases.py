@@ -4,8 +4,6 @@ Each lease has an owner and an expiry time. A relay that has lost its lease can'
 current owner can advance a group.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ A relay waits for all of its concurrent calls, so a destination that times out w
 every round. A pause only changes the order: once nothing else is due, the relay ends it and sends the skipped rows.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Collection, Mapping

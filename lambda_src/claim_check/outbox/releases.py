@@ -5,8 +5,6 @@ ordinary events wait for a whole burst, and releasing them only when the relay i
 them. So while both kinds are waiting, each gets half of the sends.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from typing import Final

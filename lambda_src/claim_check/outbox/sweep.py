@@ -1,7 +1,5 @@
 """The two ways to run a relay: on DynamoDB stream records, or as a sweep that sends every row that is due."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice

@@ -3,8 +3,6 @@
 S3 adds a CRC-64/NVME to objects that are uploaded without a checksum.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -16,8 +16,6 @@ used only if an object has both the metadata and the header that this library wr
 because producers in other languages write it too.
 """
 
-from __future__ import annotations
-
 import zlib
 from types import ModuleType
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Downloads a payload, and verifies it against its claim as the bytes arrive."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 from collections.abc import Callable

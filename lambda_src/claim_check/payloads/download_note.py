@@ -13,8 +13,6 @@ Leaving a file is always safer than deleting the wrong one. So a file is deleted
 content, and it still matches the note. Any failure here only leaves a file behind.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

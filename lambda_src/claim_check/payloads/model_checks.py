@@ -1,7 +1,5 @@
 """Refuses a model that pydantic accepts, but wouldn't validate. Every reader that takes a pydantic model calls this."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from claim_check.errors import InvalidSetting

@@ -1,7 +1,5 @@
 """Parses a whole payload with pydantic. Errors name the field, never a value."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

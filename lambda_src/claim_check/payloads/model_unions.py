@@ -4,8 +4,6 @@ The payload decides if it can, with a tag or with a field that only one model ha
 ``Debited`` names the classes ``Debited`` and ``DebitedV2``. Unions inside a model are left to pydantic.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

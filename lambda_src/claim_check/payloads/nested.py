@@ -1,7 +1,5 @@
 """Walks through parsed values and pydantic's core schemas, without importing pydantic."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping

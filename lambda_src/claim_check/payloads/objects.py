@@ -3,8 +3,6 @@
 `claim_check.aws.s3` implements all of them in one class. The tests have a fake that passes the same contract tests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Finds the envelope in an SQS record, for a function or a polling loop that isn't a pipeline's consumer."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from claim_check.errors import InvalidEnvelope, UnverifiedPayload

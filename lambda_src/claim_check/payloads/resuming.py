@@ -5,8 +5,6 @@ uninterrupted stream. Only consecutive requests that return nothing are limited.
 slow handler whose idle connection is dropped again and again.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """The interface for reserving the memory, temporary storage, and paths that a payload needs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple

@@ -7,8 +7,6 @@ hashing pass also hashes the parts for a multipart upload, so the content is rea
 The `handover` module deals with files that several events share, or that the caller reuses.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import threading

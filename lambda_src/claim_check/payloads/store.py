@@ -1,7 +1,5 @@
 """Stores and reads payloads without a pipeline."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final

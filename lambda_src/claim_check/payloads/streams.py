@@ -5,8 +5,6 @@ whose connection broke. So this module remembers which streams the library has r
 announced length.
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import logging

@@ -1,7 +1,5 @@
 """A thread pool that falls back to the caller's thread where other threads can't run, or would hang."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor

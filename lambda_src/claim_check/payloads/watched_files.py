@@ -5,8 +5,6 @@ time. So a file that was written recently is hashed in full. For an older file, 
 the start of the file is hashed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import time

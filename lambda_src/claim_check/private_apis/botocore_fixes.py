@@ -3,8 +3,6 @@
 Lambda can update botocore without a deployment, so each use of a private attribute allows for its absence.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -7,8 +7,6 @@ The AWS adapters must not convert these errors. An outbox relay shares the adapt
 against each of its rows instead of stopping.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -6,8 +6,6 @@
 Only the writing thread's stack is searched, so a thread that such a function starts goes unnoticed.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import OrderedDict
 from collections.abc import Container, Iterator

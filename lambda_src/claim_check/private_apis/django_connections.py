@@ -3,8 +3,6 @@
 Django does the latter only between web requests. Import this module only if the application has imported Django.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable

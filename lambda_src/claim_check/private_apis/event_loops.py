@@ -1,7 +1,5 @@
 """Runs one call of an async function on the process's event loop, and ends the call's tasks with it."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading

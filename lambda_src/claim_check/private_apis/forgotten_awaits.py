@@ -3,8 +3,6 @@
 Python reports a coroutine that's dropped unstarted only by calling a private function in `warnings`, which this wraps.
 """
 
-from __future__ import annotations
-
 import sys
 import warnings
 from contextlib import suppress

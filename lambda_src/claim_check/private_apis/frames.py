@@ -1,7 +1,5 @@
 """Describes where an error was raised, without anything that could hold payload data: no message, source, or value."""
 
-from __future__ import annotations
-
 import sys
 import traceback
 from collections import deque

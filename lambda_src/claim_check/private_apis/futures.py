@@ -1,7 +1,5 @@
 """Finds the futures, tasks, and coroutines in what a handler returns, and waits for the futures."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections import deque

@@ -1,7 +1,5 @@
 """Notices when the application imports a library, which a handler may do in the middle of its first message."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module

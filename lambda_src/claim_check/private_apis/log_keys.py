@@ -4,8 +4,6 @@ Powertools expects one event at a time, and stores those keys in its formatter. 
 message's keys would appear in the logs of others.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

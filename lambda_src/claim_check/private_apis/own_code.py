@@ -4,8 +4,6 @@ A function's bundle has its dependencies in the same folder as its handler, so a
 ``.dist-info`` folders say which files were installed.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterable

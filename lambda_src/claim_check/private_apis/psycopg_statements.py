@@ -1,7 +1,5 @@
 """What `sql.handler_connection` relies on when it overrides psycopg's private ``Connection._start_query``."""
 
-from __future__ import annotations
-
 import sys
 from types import FrameType
 

@@ -10,8 +10,6 @@ other code has blocked it for `BLOCKED_SECONDS`. The rest of that step then race
 miss a wake-up, so its call fails instead of waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -3,8 +3,6 @@
 Import this module only if the application has imported SQLAlchemy.
 """
 
-from __future__ import annotations
-
 import threading
 from functools import cache
 from typing import Any, Final

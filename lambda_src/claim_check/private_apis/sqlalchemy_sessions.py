@@ -1,7 +1,5 @@
 """Tracks a handler's SQLAlchemy sessions, which can hold changes that haven't reached the connection yet."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ A generator is read in *windows*. The events of each are split into *rounds*, wh
 message groups. Each round is prepared and sent in *waves* of up to `WAVE` events.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence

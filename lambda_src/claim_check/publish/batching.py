@@ -1,7 +1,5 @@
 """Packs messages into batch requests, such as SendMessageBatch, based only on their sizes and groups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final

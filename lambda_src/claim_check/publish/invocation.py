@@ -10,8 +10,6 @@ A request looks like this. Only ``tenantId``, ``eventType``, and one payload fie
 Instead of ``payload``, a request can have ``payloadText`` (any string, sent as UTF-8) or ``payloadBase64``.
 """
 
-from __future__ import annotations
-
 import base64
 import codecs
 from collections.abc import Iterable, Mapping

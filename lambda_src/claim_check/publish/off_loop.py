@@ -1,7 +1,5 @@
 """Reads and uploads a payload on a thread, so that an async caller's event loop isn't blocked."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import suppress

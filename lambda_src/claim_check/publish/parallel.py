@@ -1,7 +1,5 @@
 """Calls a function in parallel on a limited number of threads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextvars import copy_context
 from typing import Self

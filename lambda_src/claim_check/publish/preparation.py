@@ -1,7 +1,5 @@
 """Turns an event into a message: assigns its IDs, and puts its payload either inline or in S3."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Sends a batch of messages, and retries any that weren't accepted."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

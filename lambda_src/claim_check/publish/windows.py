@@ -1,7 +1,5 @@
 """Reads a generator's events in windows (chunks), so that a batch holds only some of their payloads at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import Final

@@ -8,8 +8,6 @@ in the loop would be expensive. Progress is stored in a separate table, so the r
 inbox.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from abc import ABC, abstractmethod

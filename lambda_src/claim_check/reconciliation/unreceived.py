@@ -4,8 +4,6 @@ Only the sender can tell a lost event from an event whose transaction was rolled
 message itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ This runs for the last row of nearly every file, so it has to rule out an ordina
 It first adds up a single column, and stops once the amounts are too large, which usually takes a few rows.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Finds the lines that aren't data: a stated footer, notes, and totals, which would count every amount twice."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress

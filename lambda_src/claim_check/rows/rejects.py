@@ -1,7 +1,5 @@
 """Collects the invalid rows of a file. Error messages never quote a cell's value, because they are logged."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from sys import getsizeof

@@ -1,7 +1,5 @@
 """Checks the lines that ``title_rows`` and ``footer_rows`` skip, so that a file without those lines loses no row."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import Any, Final

@@ -12,8 +12,6 @@ Waits are in real time, even if the runtime has a fake clock, because a message 
 
 # ruff: noqa: SLF001 - the instances of one class inspect each other
 
-from __future__ import annotations
-
 import math
 import os
 import threading

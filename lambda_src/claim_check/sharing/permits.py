@@ -7,8 +7,6 @@ the deadlock by releasing its reservation and restarting its handler.
 A message's `Permit` also carries whatever else it holds during an attempt: its turn, its paths, and its download note.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 import time

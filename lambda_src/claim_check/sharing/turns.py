@@ -13,8 +13,6 @@ real, even if the runtime has a fake clock, because a message waits for other th
 See docs/internals/decisions.md#after-a-conflict-messages-take-turns.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import deque

@@ -1,7 +1,5 @@
 """Retry delays, and the ``maxReceiveCount`` and retention that a queue needs to allow for them."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Final

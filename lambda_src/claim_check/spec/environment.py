@@ -4,8 +4,6 @@ Numbers, strings, and booleans (``true`` or ``false``) are written as plain text
 and everything else is JSON.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING, asdict, dataclass, fields, is_dataclass

@@ -1,7 +1,5 @@
 """Parses function references, written as ``package.module:function`` or Lambda's ``package.module.function``."""
 
-from __future__ import annotations
-
 
 def module_and_function(reference: str) -> tuple[str, str]:
     """Split a reference into its module and function names. As in Lambda, the module path can contain slashes."""

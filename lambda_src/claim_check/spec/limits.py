@@ -3,8 +3,6 @@
 Sizes are in bytes and durations are in seconds, unless a name says otherwise.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 KIB: Final = 1024

@@ -1,7 +1,5 @@
 """Builds and parses S3 object keys, and defines the names of object metadata and tags."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from dataclasses import dataclass

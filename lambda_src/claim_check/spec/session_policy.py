@@ -3,8 +3,6 @@
 The CDK constructs check the policy's length at synthesis.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Sequence

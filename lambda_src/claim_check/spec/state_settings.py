@@ -3,8 +3,6 @@
 They give the inbox's location, and list the attributes that `EventStates` reads from an inbox row.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import ClassVar, Final
 

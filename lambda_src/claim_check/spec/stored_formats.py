@@ -36,8 +36,6 @@ Up to 0.21, an inbox key spelled a decoder's enum tenant as ``Tenant.ACME``. See
 ``tests/releases`` has samples of each release's data.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Mapping

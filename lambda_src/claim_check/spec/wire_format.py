@@ -1,7 +1,5 @@
 """Constants of the message format: envelope versions, message attribute names, and reserved values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Final, Literal

@@ -4,8 +4,6 @@ A batch in which something failed or was undone is normally split. That would be
 own bad rows, so the batch is kept if each affected statement accounts for every item.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

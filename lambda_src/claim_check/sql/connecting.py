@@ -3,8 +3,6 @@
 A URL can contain a password, so error messages never quote it.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

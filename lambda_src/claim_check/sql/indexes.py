@@ -1,7 +1,5 @@
 """Checks for missing indexes, and builds them on live tables without blocking writes."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

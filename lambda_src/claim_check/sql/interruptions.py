@@ -4,8 +4,6 @@ A handler that uses savepoints to skip bad rows would catch these errors too, an
 therefore recorded when they occur, and the transaction can't commit afterward.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import suppress
 from typing import Final

@@ -1,7 +1,5 @@
 """Asks PostgreSQL whether a handler's statement is waiting for a lock or a deadlock, or is only slow."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from threading import Lock, Thread

@@ -7,8 +7,6 @@ An application that stages on its own connection may be unable to use the outbox
 if the outbox's database doesn't respond in time.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds and releases the scheduled outbox rows in PostgreSQL, by the index of migration 0003."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from typing import Any, Final

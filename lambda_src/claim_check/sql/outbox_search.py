@@ -4,8 +4,6 @@ Destinations take turns, each with its oldest rows first. Without the indexes th
 `MAX_GROUPS` groups, the relay takes the oldest rows regardless of destination.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -18,8 +18,6 @@ transaction, because each transaction may get a different session. ``RESET searc
 after ``SET LOCAL``. It leaves nothing to discard, so only the path is restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary

@@ -4,8 +4,6 @@ Such an error isn't the row's fault, so skipping it loses good rows. It's allowe
 repairing the table or by falling back to another statement.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from psycopg import errors

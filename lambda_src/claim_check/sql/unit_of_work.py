@@ -1,7 +1,5 @@
 """Begins, commits, and cleans up the PostgreSQL transaction behind a ``tx``."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections import Counter

@@ -1,7 +1,5 @@
 """Validates the arguments of `EventStates.get`, and turns them into a query."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

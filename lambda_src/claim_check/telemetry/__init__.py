@@ -1,7 +1,5 @@
 """Logs, metrics, and spans, none of which may hold payload data."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext

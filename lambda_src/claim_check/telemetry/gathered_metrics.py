@@ -7,8 +7,6 @@ Lambda can freeze a process after any invocation, and end it without notice. So 
 during a consumer's batch, where the library knows when the invocation ends.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import sys

@@ -1,7 +1,5 @@
 """The log lines about one message: the library's own, and the handler's through `claim_check.Message.logger`."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager

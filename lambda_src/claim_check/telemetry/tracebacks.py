@@ -1,7 +1,5 @@
 """Formats tracebacks, which can quote payloads, and folds this library's frames so that the application's stand out."""
 
-from __future__ import annotations
-
 import os
 import re
 import traceback

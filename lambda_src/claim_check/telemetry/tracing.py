@@ -1,7 +1,5 @@
 """Implements `claim_check.telemetry` with the OpenTelemetry API and its semantic conventions for messaging."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

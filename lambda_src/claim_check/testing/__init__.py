@@ -13,8 +13,6 @@ Use `run_batch` for several events, `run_uploads` for the files of ``load_from``
 events. They're built on the same fakes as the library's own tests (`claim_check.testing.queue` and its siblings).
 """
 
-from __future__ import annotations
-
 from claim_check.testing.exports import run_exported
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.outbox import InMemoryOutbox

@@ -1,7 +1,5 @@
 """Injects failures into chosen calls to the fakes, either before or after the call takes effect."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

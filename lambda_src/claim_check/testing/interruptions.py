@@ -1,7 +1,5 @@
 """Interrupts a handler's loads in the two ways that occur in production: a transaction conflict and a shutdown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """An in-memory stand-in for S3 that implements `ObjectStore`."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import threading

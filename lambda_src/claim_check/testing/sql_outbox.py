@@ -1,7 +1,5 @@
 """Stores an `InMemoryOutbox`'s rows in a PostgreSQL test database."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 

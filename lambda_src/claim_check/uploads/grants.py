@@ -12,8 +12,6 @@ If the claim were published before the tag was removed, the claim could point to
 deletes. For the same reason, an upload can't be confirmed shortly before the rule is due to delete it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace

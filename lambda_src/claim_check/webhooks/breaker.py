@@ -14,8 +14,6 @@ responses, the first probe comes within a second. Each probe uses an attempt, so
 few attempts, keep the 30 seconds.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from http import HTTPStatus
 from typing import Final

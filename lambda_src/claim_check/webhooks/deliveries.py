@@ -11,8 +11,6 @@ A delivery must also have a message ID of 64 hex digits. If the `ENDPOINT` key a
 set it and so choose an endpoint. Queued deliveries have this format, so don't change it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Webhook endpoints, with their circuit breaker state and their response history."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ The request is made with urllib3 1.26 or 2, whichever is installed with boto3. T
 deadline for the whole request, and support for interim (1xx) responses.
 """
 
-from __future__ import annotations
-
 import errno
 import http.client
 import ipaddress

@@ -1,7 +1,5 @@
 """Signing secrets and signatures, following the Standard Webhooks specification."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 

@@ -1,7 +1,5 @@
 """Schedules a worker's messages. Ordering groups run in parallel, and the messages within a group run in order."""
 
-from __future__ import annotations
-
 import math
 import threading
 from collections import deque

@@ -1,7 +1,5 @@
 """A worker's calls to SQS: long polls, deletes, and visibility changes."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The options and output of the ``claim-check catch-up`` command."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The ``claim-check db`` commands, which create and upgrade the inbox and outbox tables in PostgreSQL."""
 
-from __future__ import annotations
-
 from itertools import chain
 from typing import Annotated
 

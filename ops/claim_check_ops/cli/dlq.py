@@ -1,7 +1,5 @@
 """The ``claim-check dlq`` commands."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager

@@ -1,7 +1,5 @@
 """The ``claim-check erase`` command, which deletes the stored data of a tenant, or of individual events."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The options and output of ``claim-check find``."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The ``claim-check inbox`` commands."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from typing import Annotated, Final, Literal

@@ -1,7 +1,5 @@
 """The ``claim-check ingest`` commands, which compare a bucket with its ledger and show an object's ledger row."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Annotated, Final
 

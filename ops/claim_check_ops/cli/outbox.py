@@ -1,7 +1,5 @@
 """The ``claim-check outbox`` commands, which list, retry, discard, and relay committed but unsent messages."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Mapping, Sequence

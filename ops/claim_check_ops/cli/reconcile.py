@@ -1,7 +1,5 @@
 """The ``claim-check reconcile`` command, which reports orphaned payloads and events whose payload is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path

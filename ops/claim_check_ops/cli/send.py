@@ -1,7 +1,5 @@
 """``claim-check send``: publish files as events."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """``claim-check status``, which prints a line for each component, worst first, and a next step for each problem."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """``claim-check verify``, which sends test events through a stack, and prints the results."""
 
-from __future__ import annotations
-
 from importlib.metadata import version
 from typing import Annotated, Final, cast
 

@@ -1,7 +1,5 @@
 """The ``claim-check webhooks`` commands, which manage the HTTPS endpoints and show how they responded."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final
 
 import typer

@@ -9,8 +9,6 @@ Every lookup has the same search order, and stops at the first of these that app
 If a command needs one component and several match, that's an error that lists them.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress

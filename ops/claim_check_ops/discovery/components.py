@@ -4,8 +4,6 @@ Variables are used instead of tags or a registry, because the functions of every
 the operator's shell.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence

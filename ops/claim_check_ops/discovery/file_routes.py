@@ -3,8 +3,6 @@
 Rules are looked up by their target, so it doesn't matter how many rules there are or which release deployed them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

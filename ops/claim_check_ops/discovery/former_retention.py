@@ -5,8 +5,6 @@ and nothing records the change. So an old event can have no row even though it w
 an event wasn't processed only if the event is too recent for even the shorter TTL to have passed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from claim_check.aws.session import shared

@@ -4,8 +4,6 @@ Such a function never writes to the inbox, so the check invokes the function wit
 user's handler. Without permission to invoke the function, the check searches the function's logs for startup errors.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

@@ -4,8 +4,6 @@ This module also tells the emulator where each function's source folders are. Th
 before each invocation, so new code takes effect without waiting for this watcher.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import os

@@ -1,7 +1,5 @@
 """Streams the logs of the emulator's Lambda functions to the terminal, in a readable format."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

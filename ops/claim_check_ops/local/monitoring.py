@@ -1,7 +1,5 @@
 """Serves the web console for the emulator, and publishes the CloudWatch metrics that the emulator lacks."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections import Counter

@@ -4,8 +4,6 @@ SNS deletes a subscription that isn't confirmed within 48 hours. CloudFormation 
 doesn't restore it. The topics are taken from the deployed alarms' actions, which also finds imported ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

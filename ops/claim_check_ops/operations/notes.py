@@ -12,8 +12,6 @@ A sentence is a template for `str.format`, with a few more formats:
 If the advice depends on the situation, link to the runbook instead of adding a code for each combination.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from string import Formatter

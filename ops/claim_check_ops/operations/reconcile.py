@@ -1,7 +1,5 @@
 """Finds orphaned payloads, and events whose payload is missing. It deletes nothing."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Publishes files as events. `send_outcomes` waits for what becomes of them."""
 
-from __future__ import annotations
-
 import os
 import sys
 import uuid

@@ -1,7 +1,5 @@
 """Implements ``claim-check send --wait``: finds the consumer of the files, and waits for their outcomes."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

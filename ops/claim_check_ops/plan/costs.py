@@ -1,7 +1,5 @@
 """Calculates the cost of a workload, and finds the changes that would lower it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Calculates the limits on a workload's throughput, and warns of the ceilings in ``docs/limits.md``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

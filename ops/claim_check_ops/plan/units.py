@@ -1,7 +1,5 @@
 """Calculates the average requests, write units, and bytes that AWS bills for each message of a workload."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Models a pipeline's workload, and how long its function takes to process it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from claim_check.spec.limits import DAY_SECONDS, DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_RESERVE_BYTES

@@ -1,7 +1,5 @@
 """Support for long-running commands: the health file, ending a failed worker, and running several workers."""
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import os

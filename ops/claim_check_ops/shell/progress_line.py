@@ -5,8 +5,6 @@ up. This display never leaves the cursor's line. To spare a prompt, it starts on
 drawn while the terminal is reading a secret.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

@@ -1,7 +1,5 @@
 """Cross-platform signal handling for the CLI."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -1,7 +1,5 @@
 """Formats counts, times, and errors as plain text. Operations use it for their reports, so it prints nothing."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

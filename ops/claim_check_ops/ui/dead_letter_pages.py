@@ -3,8 +3,6 @@
 The query parameters mirror the options of ``claim-check dlq redrive``.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections import deque
 from functools import partial, reduce

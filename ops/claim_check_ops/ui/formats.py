@@ -1,7 +1,5 @@
 """Formats text, numbers, times, and inbox rows for the templates."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterable, Iterator

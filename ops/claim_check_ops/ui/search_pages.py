@@ -1,7 +1,5 @@
 """The console's search page, which the search box in the header opens."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections import Counter, deque

@@ -1,7 +1,5 @@
 """What every page needs: the request's parameters, links, paging, forms that act once, and pages for results."""
 
-from __future__ import annotations
-
 import math
 import secrets
 import threading

@@ -3,8 +3,6 @@
 It runs a shop on the emulator for eleven minutes, because the console's charts cover the last ten.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ It reports the name of each call that it makes. At the chosen call, it reports `
 chosen, it runs until its queue is empty.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import threading

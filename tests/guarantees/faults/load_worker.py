@@ -1,7 +1,5 @@
 """A worker process that loads a file, and is killed shortly after it has reached a chosen row."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """The handler of two pipelines that share their stores, and the process in which a command of theirs runs."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import uuid

@@ -1,7 +1,5 @@
 """A worker process that writes to PostgreSQL; the test beside it kills it."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ The calls are recorded from a successful run. After each fault, every dead lette
 archive, or both. Later runs must archive everything that's due, and a redrive must apply each event once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache

@@ -5,8 +5,6 @@ until the queue is empty. No message may be lost or wrongly dead-lettered, and e
 have had its payload.
 """
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

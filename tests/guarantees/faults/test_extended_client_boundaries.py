@@ -4,8 +4,6 @@ The method is that of `test_crash_boundaries`. In addition, a message without a 
 payload has been read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import get_args

@@ -4,8 +4,6 @@ The method is that of ``test_crash_boundaries.py``. In the end, each group's eve
 the order sent, except for those that were dead-lettered.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Worker processes load one CSV file with counters, and are killed at random moments: the totals are exact."""
 
-from __future__ import annotations
-
 import signal
 from contextlib import closing
 from functools import partial

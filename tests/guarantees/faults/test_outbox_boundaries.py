@@ -3,8 +3,6 @@
 The calls are recorded from a successful run, and a crash is tried before and after each one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A reconciliation loses nothing and counts nothing twice if it crashes, or loses a response, at any call."""
 
-from __future__ import annotations
-
 import pytest
 
 from claim_check.errors import Unavailable

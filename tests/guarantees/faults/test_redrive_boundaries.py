@@ -4,8 +4,6 @@ The calls are recorded from a successful run of each path. At every moment, each
 or its queue, or already applied. In the end, each has taken effect once, and no message remains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache

@@ -4,8 +4,6 @@ Workers, relays and redrives are the real commands, each in a process. Meanwhile
 connections to AWS are cut, and PostgreSQL crashes and fails over. Both pipelines get events with the same ids.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections import Counter

@@ -5,8 +5,6 @@ the last call is tried both ways. Another worker then takes over. The queue must
 messages in the DLQ, each with its reason.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import signal

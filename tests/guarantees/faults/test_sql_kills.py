@@ -1,7 +1,5 @@
 """Workers write to PostgreSQL while processes are killed, connections cut, and the server crashes or fails over."""
 
-from __future__ import annotations
-
 import signal
 import time
 from contextlib import closing

@@ -3,8 +3,6 @@
 A dead process closes its connections. A statement without an answer is a connection that was lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from itertools import count

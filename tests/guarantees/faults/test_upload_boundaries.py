@@ -4,8 +4,6 @@ The calls are recorded from a successful run. The client can return at any time,
 before it tries again. Every visible message must have its payload for as long as the retention plan promises.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import get_args

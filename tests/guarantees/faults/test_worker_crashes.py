@@ -4,8 +4,6 @@ The calls are recorded from a successful run. No message may be lost, no good on
 reordered.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A bucket is emptied automatically only if it's deleted with its stack."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import aws_cdk as cdk

@@ -1,7 +1,5 @@
 """`ExtendedClientBucket` and `ForeignMessages` control access to Extended Client payloads, and their retention."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`PayloadBucket` has the right policy, lifecycle rules, and grants, and rejects invalid settings."""
 
-from __future__ import annotations
-
 import datetime as dt
 import re
 from typing import Any

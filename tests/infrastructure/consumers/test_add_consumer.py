@@ -1,7 +1,5 @@
 """`add_consumer` gives a user's function the same settings and grants as the pipeline's own function."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`DlqMonitor` has the right permissions, schedule, retention, and alarms, with and without an archive."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

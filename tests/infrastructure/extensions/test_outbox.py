@@ -1,7 +1,5 @@
 """`Outbox` creates its table, stream, roles, and alarms, extends retention, and rejects invalid settings."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

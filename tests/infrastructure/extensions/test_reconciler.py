@@ -1,7 +1,5 @@
 """`Reconciler` has a schedule, alarms, and only the permissions that it uses, and rejects invalid settings."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

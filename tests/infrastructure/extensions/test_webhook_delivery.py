@@ -1,7 +1,5 @@
 """`WebhookDelivery` works as its guide shows, limits its function's permissions, and rejects invalid settings."""
 
-from __future__ import annotations
-
 import inspect
 import json
 from pathlib import Path

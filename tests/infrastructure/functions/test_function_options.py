@@ -1,7 +1,5 @@
 """Every construct that creates a function passes function options on to the CDK's `Function`."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Alarms watch routes, imported DLQs, and indexes, and silenced metrics cause a warning."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import aws_cdk as cdk

@@ -1,7 +1,5 @@
 """`AlarmTopic` lets CloudWatch alarms publish to it, and requires TLS."""
 
-from __future__ import annotations
-
 import pytest
 from aws_cdk import App, Aws, Environment, NestedStack
 from aws_cdk import aws_cloudwatch as cloudwatch

@@ -1,7 +1,5 @@
 """`PipelineAlarms` has the right thresholds and descriptions, and watches real metrics."""
 
-from __future__ import annotations
-
 import inspect
 import json
 from collections.abc import Mapping

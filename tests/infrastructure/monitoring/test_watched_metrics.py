@@ -1,7 +1,5 @@
 """Every metric that an alarm or a widget of the app watches is one that AWS or the code really emits."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`ClaimCheckPipeline` connects its parts, configures its function, grants least privilege, and validates arguments."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

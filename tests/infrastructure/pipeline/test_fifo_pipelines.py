@@ -1,7 +1,5 @@
 """FIFO and fair pipelines get the queues, settings, and alarms that their handling of poison messages needs."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import aws_cdk as cdk

@@ -1,7 +1,5 @@
 """The assumptions of ``claim-check plan`` match what a default pipeline deploys."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A grant to another account's principal is added to the resource policies, or else synthesis fails."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

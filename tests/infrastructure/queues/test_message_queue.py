@@ -1,7 +1,5 @@
 """`MessageQueue` creates a queue and its DLQ with their policies and grants, and rejects invalid settings."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import aws_cdk as cdk

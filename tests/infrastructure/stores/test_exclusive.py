@@ -1,7 +1,5 @@
 """Synthesis rejects two constructs that would take each other's work, even if they share an imported resource."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`InboxTable` and `DomainTable` have the right keys, index, TTL, and grants."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

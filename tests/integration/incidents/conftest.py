@@ -1,7 +1,5 @@
 """A shop in an emulator of its own, so that ``claim-check status`` is about the incident only."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Incidents: ``claim-check status`` names each, and the commands in its section of the runbook solve it."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """A partner asks "what became of december.csv?": ``claim-check find`` and the console answer by the file's name."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The drill "my file never arrived": ``claim-check find`` accounts for each file, and its commands load the rest."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

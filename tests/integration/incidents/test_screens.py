@@ -1,7 +1,5 @@
 """What an operator sees: in a terminal of 80 columns, and in a browser that is used with the keyboard only."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """In a stack with two of each kind of component, every command that is suggested runs, and selects the right one."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -3,8 +3,6 @@
 Each project is outside the checkout, in an environment that has only the wheel and third-party packages.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

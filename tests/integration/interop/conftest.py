@@ -1,7 +1,5 @@
 """Real Extended Clients and our library, on one emulator."""
 
-from __future__ import annotations
-
 import pytest
 
 from claim_check_ops.local import EmbeddedAws

@@ -3,8 +3,6 @@
 Each test names its bug report, and also reproduces the defect in the real client if that's quick.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from typing import Any

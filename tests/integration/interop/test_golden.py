@@ -1,7 +1,5 @@
 """Recorded messages from Java, Python, and other clients are read correctly, and ours match their samples exactly."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from pathlib import Path

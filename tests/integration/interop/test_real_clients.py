@@ -1,7 +1,5 @@
 """Messages pass in both directions between this library and Amazon's Python clients, on the emulator."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

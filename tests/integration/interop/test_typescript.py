@@ -1,7 +1,5 @@
 """The producer in TypeScript and ours, against the test vectors of the message format and our consumer."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """An archive of dead-lettered messages in memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Fake boto3 clients for the CLI's queries about functions and queues."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The `InboxReader` port on the rows of a `claim_check.testing.inbox.InMemoryInbox`, or any others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """An in-memory DynamoDB outbox table, with rows, groups, transactions, and a stream of inserts."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The checkpoint of a reconciliation, in memory."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from claim_check.testing.faults import Faults

@@ -1,7 +1,5 @@
 """Telemetry that records its calls, and rejects fields that must not be logged."""
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """An in-memory model of direct uploads to S3: presigned PUTs, tags, and the expiry of unconfirmed objects."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """An in-memory table of webhook endpoints."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -7,8 +7,6 @@ https://docs.aws.amazon.com/AmazonCloudWatch/latest/monitoring/using-metric-math
 The guide doesn't say what an expression does with a metric that has never had a value, so there are two `READINGS`.
 """
 
-from __future__ import annotations
-
 import ast
 import operator
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Writes to a bucket whose policy requires encryption headers. The emulator evaluates no bucket policies."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 from functools import cache

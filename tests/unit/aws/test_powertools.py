@@ -1,7 +1,5 @@
 """Telemetry logs only allowed fields, emits one EMF value per metric, and imports only what it needs."""
 
-from __future__ import annotations
-
 import io
 import json
 import subprocess

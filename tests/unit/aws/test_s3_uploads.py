@@ -1,7 +1,5 @@
 """Presigned uploads sign the right headers, according to botocore's own signer, and objects get the right tags."""
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 from collections.abc import Iterator, Mapping

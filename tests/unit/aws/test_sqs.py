@@ -1,7 +1,5 @@
 """SQS batch calls are split into tens, and return a result for each entry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Credentials for one tenant: STS is asked once until they expire, and no other request is signed with them."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """Prefix and suffix filters of an ingest: which overlap, and how each service writes them."""
 
-from __future__ import annotations
-
 from itertools import product
 from urllib.parse import unquote_plus
 

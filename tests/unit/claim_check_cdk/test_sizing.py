@@ -1,7 +1,5 @@
 """`Sizing`: memory and temporary storage from payload x concurrent records x expansion."""
 
-from __future__ import annotations
-
 import math
 from typing import get_args
 

@@ -1,7 +1,5 @@
 """Mistakes are collected, and raised once."""
 
-from __future__ import annotations
-
 import pytest
 from aws_cdk import Duration, Size, Token
 

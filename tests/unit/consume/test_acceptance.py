@@ -1,7 +1,5 @@
 """Messages that a consumer rejects before it checks the inbox."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """FIFO messages that are delivered again: their backoff, and their order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -4,8 +4,6 @@ The first test runs groups on the caller's thread, because starting threads woul
 runs fewer of the same mutations on real threads.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import dataclass

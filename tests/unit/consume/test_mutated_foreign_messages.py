@@ -3,8 +3,6 @@
 The cases cover our format and the Extended Clients', SNS notifications, and standard and FIFO queues.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The protocol and a FIFO group's order hold in every interleaving of their models, and each broken rule is noticed."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import fifo_model, protocol_model

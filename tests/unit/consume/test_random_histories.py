@@ -3,8 +3,6 @@
 No event may be lost or applied twice, a completed row must stay completed, and each dead letter must have a reason.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 

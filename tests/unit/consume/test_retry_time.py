@@ -1,7 +1,5 @@
 """``retry_for``: when the retries of a message end, and what starts their time again."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which dead letters the monitor archives and when, which metrics it emits, and what it leaves unchanged."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime

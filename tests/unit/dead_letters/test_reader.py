@@ -1,7 +1,5 @@
 """The DLQ reader handles more messages than fit in one page of visibility changes."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections.abc import Sequence
 from itertools import islice

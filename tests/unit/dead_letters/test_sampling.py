@@ -1,7 +1,5 @@
 """Reading dead-lettered messages without consuming them, and what is printed about them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """How transactions are sent, and how DynamoDB's responses are classified, even those the emulator can't produce."""
 
-from __future__ import annotations
-
 import io
 import threading
 from collections.abc import Callable, Iterator

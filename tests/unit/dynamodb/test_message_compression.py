@@ -1,7 +1,5 @@
 """Kept messages are compressed in DynamoDB where that can save a write unit."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from dataclasses import replace

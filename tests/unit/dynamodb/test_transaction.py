@@ -1,7 +1,5 @@
 """The writes that commit with the inbox row, and the limits they must keep."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Callable, Mapping

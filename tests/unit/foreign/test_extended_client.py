@@ -1,7 +1,5 @@
 """Which Extended Client messages are accepted, how their IDs are derived, and how this library writes them."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """For every kind of handler, an event is completed only after the handler's work has run."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import functools

@@ -1,7 +1,5 @@
 """How a payload is verified on its way to the handler, and which failures are rejected or retried."""
 
-from __future__ import annotations
-
 import errno
 import shutil
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """An event takes effect once despite concurrent, late, or crashing workers, and forged or redriven messages."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable

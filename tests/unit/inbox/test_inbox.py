@@ -1,7 +1,5 @@
 """The gate's decision for a delivery, for each state of its inbox row."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

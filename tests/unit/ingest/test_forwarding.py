@@ -1,7 +1,5 @@
 """S3 events that are forwarded from EventBridge to a FIFO queue get the right group, deduplication ID, and body."""
 
-from __future__ import annotations
-
 import json
 import string
 from typing import Any

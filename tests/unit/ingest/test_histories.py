@@ -4,8 +4,6 @@ Events are shuffled, duplicated, delayed, and dropped. Two ingesters overlap, an
 response. The fake bucket records the true order of its states, and a reconciliation runs at the end.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import random

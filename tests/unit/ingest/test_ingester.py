@@ -1,7 +1,5 @@
 """How an ingester changes the ledger for each kind of event, and what then happens to the message."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Recorded S3 notifications of every form and kind are parsed, and object keys are decoded correctly."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which of two events for one key is the newer."""
 
-from __future__ import annotations
-
 import copy
 import itertools
 

@@ -1,7 +1,5 @@
 """Reconciliation finds the differences between a bucket and its ledger, in constant memory, and can resume anywhere."""
 
-from __future__ import annotations
-
 import json
 import tracemalloc
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An ingest's settings are validated, and its functions import and connect the right parts."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

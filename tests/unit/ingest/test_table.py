@@ -1,7 +1,5 @@
 """How an ingester classifies responses from DynamoDB and S3, including those that the emulator can't produce."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Received messages are parsed in every form, and unreadable parts are left out."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The wire format, its golden examples, and its schema."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, datetime

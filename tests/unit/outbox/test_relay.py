@@ -1,7 +1,5 @@
 """How a relay sends an outbox's rows."""
 
-from __future__ import annotations
-
 import json
 import random
 import threading

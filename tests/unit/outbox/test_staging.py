@@ -1,7 +1,5 @@
 """How an outbox stages events with an application's writes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """How the table's stream and the periodic sweep find the rows to send."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The checksums of S3, against their published check values and against each other."""
 
-from __future__ import annotations
-
 import pytest
 from awscrt.checksums import crc32, crc32c, crc64nvme
 from hypothesis import given

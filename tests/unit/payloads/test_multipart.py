@@ -1,7 +1,5 @@
 """A multipart upload sends checksummed parts concurrently, never overwrites an object, and is aborted on failure."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

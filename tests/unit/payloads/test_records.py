@@ -1,7 +1,5 @@
 """`PayloadStore.open_record` opens whatever a producer sends, in each form that a function can receive it."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

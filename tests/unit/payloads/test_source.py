@@ -1,7 +1,5 @@
 """Bytes, paths, and files are read alike, in constant memory, and the caller's file keeps its position."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """`PayloadStore` claims survive a trip through a message, and forged claims are rejected."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

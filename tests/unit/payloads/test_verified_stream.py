@@ -1,7 +1,5 @@
 """Bytes that were never fully verified cannot lead to a commit."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import shutil

@@ -1,7 +1,5 @@
 """Payloads get deterministic keys and conditional writes, and S3's 412 and 409 responses are handled."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from typing import Any

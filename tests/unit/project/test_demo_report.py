@@ -1,7 +1,5 @@
 """What `make run` says at its end, and its report of a known run."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """Messages are packed into calls of ten, or as many as fit."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 from hypothesis import given

@@ -114,7 +114,7 @@ class Tagged(pydantic.BaseModel, frozen=True):
 
 
 class Tree(pydantic.BaseModel):
-    children: list["Tree"] = []
+    children: list[Tree] = []
     tags: set[str] = set()
 
 

@@ -5,8 +5,6 @@ dead-lettered messages are sent back, completed events are processed again, and 
 this also happens between two calls of the reconciler. A history follows from its seed alone.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence

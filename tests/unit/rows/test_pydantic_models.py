@@ -26,7 +26,7 @@ type Money = Decimal
 
 
 class Part(pydantic.BaseModel):
-    parts: list["Part"] = []
+    parts: list[Part] = []
     default: Decimal
 
 

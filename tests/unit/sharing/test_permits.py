@@ -1,7 +1,5 @@
 """Messages take turns with memory and temporary storage, cannot deadlock, and lose no attempt by waiting."""
 
-from __future__ import annotations
-
 import io
 import json
 import shutil

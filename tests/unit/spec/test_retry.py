@@ -1,7 +1,5 @@
 """Retries are bounded, with backoff and jitter, and never past the deduplication interval."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

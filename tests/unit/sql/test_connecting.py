@@ -1,7 +1,5 @@
 """Connections to PostgreSQL that fail: the reason is reported, and no password."""
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

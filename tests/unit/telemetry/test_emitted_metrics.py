@@ -1,7 +1,5 @@
 """Every metric, and the error codes that users graph most, are emitted as CloudWatch would find them."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Callable

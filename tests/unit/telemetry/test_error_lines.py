@@ -1,7 +1,5 @@
 """Each error code's log line has all of its fields, and leaks no payload, object key, or text from the handler."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """A producer's calls share lines of metrics, and each count arrives once, however its process ends."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

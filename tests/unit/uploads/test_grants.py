@@ -1,7 +1,5 @@
 """Grants and confirms of direct uploads, on fakes."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A webhook's retries end at the same deadline, whatever the circuit breaker does."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

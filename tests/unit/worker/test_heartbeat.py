@@ -1,7 +1,5 @@
 """How a worker keeps the messages that it's working on, and shows that it's alive."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """How a worker stops."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

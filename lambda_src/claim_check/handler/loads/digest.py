@@ -3,8 +3,6 @@
 Inbox rows store that digest, so the encoding of a value must never change: it is compact JSON with sorted keys.
 """
 
-from __future__ import annotations
-
 import json
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reads the items of a load in batches, and chooses the size of each batch."""
 
-from __future__ import annotations
-
 import copy
 import io
 import math

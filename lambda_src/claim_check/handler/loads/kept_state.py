@@ -4,8 +4,6 @@ State such as a set of seen keys includes batches that were rolled back, so a re
 that reach the transaction are judged, so caches and other harmless state are allowed.
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 from collections import Counter

@@ -12,8 +12,6 @@ Two more checks apply when a load resumes:
 - If the file or its specified format has changed, ambiguous dates and numbers must be parsed as they were before.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import threading

@@ -1,7 +1,5 @@
 """How far a handler's loads (``tx.load``) have got in one call of the handler, and how they end that call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Converts a run's cells a column at a time."""
 
-from __future__ import annotations
-
 import math
 import re
 import sys

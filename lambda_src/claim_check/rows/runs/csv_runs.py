@@ -1,7 +1,5 @@
 """Finds the runs in a CSV file, and leads them past the checks for rows that aren't data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, dropwhile, groupby, islice
 from typing import Any, Final, cast

@@ -1,7 +1,5 @@
 """Describes a file as a series of *stretches*. Each is either a run, or some rows to read one by one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ that file, `migrate` builds the index without blocking writes. Aurora DSQL skips
 that start with ``Aurora DSQL:`` instead.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import sys

@@ -1,7 +1,5 @@
 """Runs a catch-up, and reports what it found."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import cache, partial
 from itertools import accumulate

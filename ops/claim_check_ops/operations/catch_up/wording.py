@@ -1,7 +1,5 @@
 """The sentences of ``claim-check catch-up``, by code. `notes` explains the templates."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from claim_check.handler.loads.progress import START_FILE_OVER

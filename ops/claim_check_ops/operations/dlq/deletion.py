@@ -1,7 +1,5 @@
 """Deletes dead-lettered messages after backing them up to a file."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

@@ -1,7 +1,5 @@
 """Finds a failed message, and writes it and its payload to a new private folder."""
 
-from __future__ import annotations
-
 import math
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Reads and saves the message copies that inbox rows keep."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Adapts the ``dlq`` commands to an ingest, whose messages are S3 notifications and have no inbox rows."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Lists dead letters: groups them by cause, checks a few of each group for a redrive, and finds single ones."""
 
-from __future__ import annotations
-
 import math
 import shlex
 from collections import Counter, defaultdict

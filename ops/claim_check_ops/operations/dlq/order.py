@@ -1,7 +1,5 @@
 """Works out how a redrive affects the order of FIFO message groups."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Limits a redrive's rate in messages and payload bytes per second. Callers supply the time and do the waiting."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

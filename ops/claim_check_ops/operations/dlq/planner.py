@@ -1,7 +1,5 @@
 """Decides which dead-lettered messages a redrive sends, and to which queue."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ A `Plan` reads the dead letters, and lets `planner` decide whether each one is s
 `report` follows the copy's inbox row until it shows an outcome.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, suppress

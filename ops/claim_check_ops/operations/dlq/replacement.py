@@ -12,8 +12,6 @@ If the command crashes at any step, either an old message is still dead-lettered
 always safe to run the command again.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress

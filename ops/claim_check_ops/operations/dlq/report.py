@@ -1,7 +1,5 @@
 """The report of a redrive: it has each message that was read once, and each copy's outcome."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,5 @@
 """Asks the IAM policy simulator which payloads a consumer's role may read."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from botocore.exceptions import BotoCoreError, ClientError

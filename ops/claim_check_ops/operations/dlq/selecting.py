@@ -4,8 +4,6 @@ Event IDs are unique only within a tenant. Checking the received messages isn't 
 operator means may have completed by now, or SQS may not have returned its message.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace

@@ -8,8 +8,6 @@ SQS's ``StartMessageMoveTask`` isn't used, because a move task can't select mess
 per second, or find the source queue of a copy that the consumer sent.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Container, Generator, Sequence
 from contextlib import ExitStack, closing

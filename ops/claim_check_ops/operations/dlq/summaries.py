@@ -1,7 +1,5 @@
 """Summarizes a listing, a preview, and a redrive's report in words, for both the CLI and the console."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import reduce
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Decides how to redrive the message for an uploaded file when the same S3 key has been uploaded more than once."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple
 
 from claim_check.drops.file_rows import KnownFile, read_files

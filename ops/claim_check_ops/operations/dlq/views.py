@@ -1,7 +1,5 @@
 """Describes dead-lettered messages, as JSON and in words. Without ``--reveal``, object keys are shown as hashes."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

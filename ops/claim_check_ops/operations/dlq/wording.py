@@ -1,7 +1,5 @@
 """The sentences of the ``dlq`` commands and of ``inbox rerun``, by code. `notes` explains the templates."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from claim_check.drops.repeated_uploads import ABANDONED

@@ -1,7 +1,5 @@
 """Deletes a tenant's data from inboxes, outboxes, dead-letter queues, S3 buckets, and webhook endpoint tables."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Erases dead-lettered messages."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence

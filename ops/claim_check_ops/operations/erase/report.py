@@ -1,7 +1,5 @@
 """What an erasure deleted, and what it left, such as payloads in the buckets of other producers, who own them."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ An event's ID and payload aren't enough to recreate it. Its identity can come fr
 or a dropped file's location, and only its sender has all of its fields. Each phrase about that ends a sentence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -3,8 +3,6 @@
 The state ``FAILED`` doesn't settle that, because the consumer also writes it whenever it releases a lease.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

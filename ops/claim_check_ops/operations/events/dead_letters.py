@@ -1,7 +1,5 @@
 """Decodes dead-lettered messages, finds out why they failed, and checks whether their payloads still exist."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 import re

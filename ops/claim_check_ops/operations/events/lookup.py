@@ -1,7 +1,5 @@
 """Finds the inbox rows that match an ID."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 People still identify the event by its original object.
 """
 
-from __future__ import annotations
-
 import json
 
 from claim_check.inbox import InboxRow

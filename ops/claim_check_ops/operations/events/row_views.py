@@ -1,7 +1,5 @@
 """Describes inbox rows, as JSON and in words."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import asdict
 from datetime import datetime

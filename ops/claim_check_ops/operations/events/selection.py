@@ -1,7 +1,5 @@
 """The filters that an operator passes to a command. Listings, dry runs, real runs, and the console all use them."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable

@@ -4,8 +4,6 @@ An event can show up in three places: as an inbox row, as a dead letter, and as 
 collects the matches from each place, and `ConsumerSearch.events` then joins them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The shared state of a ``find`` search: its criteria, its row limit, and its warnings about what wasn't searched."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The results of a search: the events that it found, and the gaps in its coverage. Times are epoch seconds."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The search writes nothing. It receives SQS messages only from dead-letter queues.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence

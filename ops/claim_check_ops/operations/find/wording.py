@@ -1,7 +1,5 @@
 """The sentences of ``claim-check find``, by code. `notes` explains the templates."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from claim_check_ops.operations.events.advice import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN

@@ -1,7 +1,5 @@
 """Reads a consumer's inbox rows for ``inbox show`` and ``inbox list``."""
 
-from __future__ import annotations
-
 import heapq
 import time
 from itertools import islice

@@ -12,8 +12,6 @@ Two kinds of message have no completed row to change:
 These messages are simply sent. The gate decides whether to process them, as it does for any delivery.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shlex
 from collections.abc import Iterator, Mapping, Sequence

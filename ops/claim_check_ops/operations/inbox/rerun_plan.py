@@ -1,7 +1,5 @@
 """Selects the events of ``inbox rerun``, previews or sends them as a redrive does, and names those left undone."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Container, Iterator, Sequence

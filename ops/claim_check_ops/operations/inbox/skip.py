@@ -1,7 +1,5 @@
 """Skips a failed event, by marking it as completed without running its handler."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Groups the errors recorded in inbox and outbox rows, so that a finding can list its most frequent causes."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable

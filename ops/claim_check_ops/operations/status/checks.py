@@ -4,8 +4,6 @@ No check reads from AWS or reads the clock. Each check yields a finding if its c
 if any of its findings has the severity ``problem``, which is the default. A ``note`` is only informational.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator

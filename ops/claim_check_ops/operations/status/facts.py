@@ -1,7 +1,5 @@
 """The data that `collect` reads from AWS and `checks` evaluates. A value is None if it couldn't be read."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta

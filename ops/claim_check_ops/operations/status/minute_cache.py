@@ -4,8 +4,6 @@ Results expire when the clock's minute changes, rather than after 60 seconds, be
 a metric's value belongs to from the current time.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import defaultdict

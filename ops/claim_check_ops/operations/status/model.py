@@ -1,7 +1,5 @@
 """The result of ``claim-check status``: the components, their findings, and the causes of those findings."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, Literal

@@ -1,7 +1,5 @@
 """The building blocks of ``verify``: checks, the loop that runs them concurrently, and cleanup helpers."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Verifies a consumer by sending it test events."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Verifies a deployed `S3Ingest` construct by uploading a test object to its bucket."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Chooses the tests for a stack's components, runs them, and cleans up."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """Verifies the routes to a consumer: a subscription to a topic or event bus, and a destination of an outbox."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Reads the subscriptions that a stack defines, and all the subscriptions to a topic or event bus."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """A command selects a function by name, by environment variables, or because it's the only one."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Mapping
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """``claim-check local up`` without a deployment: what it prints, and how ``claim-check --local`` finds it."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

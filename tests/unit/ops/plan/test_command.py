@@ -1,7 +1,5 @@
 """``claim-check plan``: costs and limits, and the defaults of the constructs that it assumes."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

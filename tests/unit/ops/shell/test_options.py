@@ -1,7 +1,5 @@
 """Options take durations and sizes as people write them, and as the command prints them."""
 
-from __future__ import annotations
-
 import inspect
 from typing import get_args
 

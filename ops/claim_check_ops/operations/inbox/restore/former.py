@@ -5,8 +5,6 @@ rows are a journal of what was committed. The payload bucket can't serve as that
 the payloads of events whose senders rolled back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import batched

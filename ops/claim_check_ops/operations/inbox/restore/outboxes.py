@@ -5,8 +5,6 @@ Repairing the upstream consumer stages its events again. Those with the same ID 
 a FIFO queue, the rest of their groups must wait for it. Nothing waits for a delayed event that isn't due yet.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import defaultdict

@@ -3,8 +3,6 @@
 The messages come from the former inbox. An event that the live inbox has completed isn't resent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace

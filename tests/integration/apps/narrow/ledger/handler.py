@@ -1,7 +1,5 @@
 """Handlers that use either all of the table permissions that a pipeline can grant, or none."""
 
-from __future__ import annotations
-
 import os
 
 from claim_check import Condition, Message, Table, Transaction

@@ -1,7 +1,5 @@
 """The command ``claim-check reconcile``: its output, arguments and exit codes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The command ``claim-check send``: what it prints, and exit codes that a script can use."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """``send`` checks all files before it sends any, and reports each one's result in order."""
 
-from __future__ import annotations
-
 import io
 import os
 from pathlib import Path

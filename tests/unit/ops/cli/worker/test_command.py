@@ -1,7 +1,5 @@
 """``claim-check worker`` explains invalid settings before it receives any message."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

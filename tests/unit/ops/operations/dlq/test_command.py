@@ -1,7 +1,5 @@
 """The output and exit codes of the ``claim-check dlq`` commands, on fakes."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """A redrive stays within its rate limits over every interval."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 
 import pytest

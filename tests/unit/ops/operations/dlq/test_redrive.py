@@ -1,7 +1,5 @@
 """What ``claim-check dlq redrive`` does with each kind of dead letter, with the real consumer on fakes."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

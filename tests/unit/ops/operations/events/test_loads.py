@@ -1,7 +1,5 @@
 """What the commands show of an event that is loaded in parts."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Commands select only the named consumer, tenant, or error."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

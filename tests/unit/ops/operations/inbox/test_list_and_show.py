@@ -1,7 +1,5 @@
 """What ``claim-check inbox list`` and ``inbox show`` print."""
 
-from __future__ import annotations
-
 import json
 import re
 

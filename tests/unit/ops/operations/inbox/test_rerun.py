@@ -1,7 +1,5 @@
 """``claim-check inbox rerun`` processes each completed event once more, even if it's interrupted."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

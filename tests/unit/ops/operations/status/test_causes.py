@@ -1,7 +1,5 @@
 """``claim-check status`` names the errors behind dead-lettered, retried, and blocking messages."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

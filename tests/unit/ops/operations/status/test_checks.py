@@ -1,7 +1,5 @@
 """The problems that ``claim-check status`` detects."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, replace
 from types import MappingProxyType

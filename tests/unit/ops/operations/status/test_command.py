@@ -1,7 +1,5 @@
 """What ``claim-check status`` prints, and its exit codes."""
 
-from __future__ import annotations
-
 import json
 import re
 from unittest.mock import Mock

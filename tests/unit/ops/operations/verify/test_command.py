@@ -1,7 +1,5 @@
 """``claim-check verify`` cleans up after itself, and its test events and objects disturb no handler."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections import defaultdict
