@@ -33,7 +33,13 @@ class DeliveryStack(cdk.Stack):
     def __init__(self, scope: Construct, construct_id: str, *, env: cdk.Environment) -> None:
         super().__init__(scope, construct_id, env=env)
         source = pipelines.CodePipelineSource.connection("your-company/invoices", "main", connection_arn=CONNECTION)
-        commands = ["pip install -r requirements.txt", 'npx aws-cdk@2 synth "**"']
+        commands = [
+            "pip install uv",
+            "uv venv --python 3.15",  # CodeBuild's own Python may be older
+            ". .venv/bin/activate",
+            "uv pip install -r requirements.txt",
+            'npx aws-cdk@2 synth "**"',
+        ]
         synth = pipelines.ShellStep("Synth", input=source, commands=commands)
         self.code_pipeline = pipelines.CodePipeline(self, "CodePipeline", synth=synth)
 
