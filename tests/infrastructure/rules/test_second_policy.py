@@ -11,7 +11,7 @@ from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Template
 
-from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, MessageQueue, Outbox, S3Ingest
+from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, MessageQueue, Outbox, PayloadBucket, S3Ingest
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
@@ -153,6 +153,16 @@ def test_a_second_policy_is_one_error(build, attach):
     attach(stack, resource)
     (error,) = errors_of(stack, "permissions")
     assert error.startswith(f"'{resource.node.path}/Resource': 2 policy resources")
+
+
+@pytest.mark.parametrize("name, errors", [("payloads", 1), ("reports", 0)])
+def test_a_policy_that_spells_out_a_buckets_name_counts(name, errors):
+    stack = new_stack()
+    bucket = PayloadBucket(stack, "Payloads")
+    bucket.bucket.node.default_child.bucket_name = "payloads"
+    without_function(stack, bucket=bucket)
+    s3.CfnBucketPolicy(stack, "Own", bucket=name, policy_document={"Statement": []})
+    assert ["2 policy resources" in error for error in errors_of(stack, "permissions")] == [True] * errors
 
 
 def test_a_policy_in_another_stack_counts():

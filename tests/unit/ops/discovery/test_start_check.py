@@ -143,3 +143,9 @@ def test_the_alias_of_another_queue_is_not_checked(monkeypatch, settings):
     monkeypatch.setattr(start_check.Inventory, "event_source_mappings", mappings)
     function = DeployedFunction("orders", settings.to_environment(queue_url="https://sqs/0/orders"))
     assert start_check.as_invoked(function).name == "orders:live"
+
+
+def test_the_check_waits_for_a_function_that_hangs_for_30_minutes(monkeypatch):
+    session = boto3.Session("test", "test", region_name="us-east-1")
+    monkeypatch.setattr(start_check, "shared", lambda: SimpleNamespace(session=session))
+    assert StartCheck(lambda: None)._lambda.meta.config.read_timeout > 30 * 60
