@@ -11,7 +11,7 @@ from claim_check_cdk.functions.function_options import LAMBDA_DEFAULT_SECONDS
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, warns_if_unknown
 from claim_check_cdk.rules.functions import runs_entry_point
-from claim_check_cdk.rules.queue_timing import QUEUE, check_visibility, number_of
+from claim_check_cdk.rules.queue_timing import QUEUE, check_long_timeout, check_visibility, number_of
 
 MAPPING: Final = "AWS::Lambda::EventSourceMapping"
 
@@ -162,6 +162,8 @@ def _check_mapped_visibility(
         timeout = function.get("Timeout", LAMBDA_DEFAULT_SECONDS)
         window = mapping.get("MaximumBatchingWindowInSeconds", 0)
         yield from check_visibility(queue, timeout=timeout, window=window, runs_library=runs_library)
+        if runs_library:
+            yield from check_long_timeout(queue, timeout=timeout, window=window)
 
 
 # --- Aliases and versions --------------------------------------------------------------------------------------------

@@ -31,11 +31,12 @@ _DEFAULTS: Final = {
 def check_timing(templates: Templates, recorded: Queue) -> Iterator[Finding]:
     part = recorded.part
     queue = queue_of(templates, part)
+    runs_library = counts_attempts(part)
     if recorded.timeout is not None:
-        yield from check_visibility(queue, timeout=recorded.timeout, window=recorded.window)
+        yield from check_visibility(queue, timeout=recorded.timeout, window=recorded.window, runs_library=runs_library)
     if templates.resource_of(part.queue):
         yield from _check_retention(queue)
-        if not counts_attempts(part):
+        if not runs_library:
             yield from _check_reaches_dead_letter_queue(queue)
 
 
@@ -148,6 +149,27 @@ def check_visibility(queue: Resource, *, timeout: int, window: int, runs_library
             "to the pipeline that creates the queue"
         )
         yield Finding("visibility-too-short", queue, f"VisibilityTimeout = {visibility} s", limit, fix, least=least)
+
+
+@warns_if_unknown
+def check_long_timeout(queue: Resource, *, timeout: int, window: int) -> Iterator[Finding]:
+    """Check that a function's messages don't expire because its queue ignores `counted_timeout`."""
+    counted = counted_timeout(timeout)
+    if counted == timeout or queue.raw(DEAD_LETTER_TARGET) is None:
+        return
+    needed = least_visibility(counted, window)
+    visibility = number_of(queue, "VisibilityTimeout")
+    count = receive_count_of(queue)
+    kept = at_most(queue, "MessageRetentionPeriod", SQS_MAX_RETENTION_SECONDS)
+    if visibility > needed and count * visibility >= kept:
+        limit = (
+            f"is too long for {count} receives within the retention of {format_seconds(kept)}: if the function can't "
+            "start, SQS deletes its messages before they reach the DLQ"
+        )
+        fix = f"give the queue visibility_timeout=Duration.seconds({needed})"
+        if count * visibility < SQS_MAX_RETENTION_SECONDS:
+            fix = f"{fix}, or a retention of {count * visibility // DAY + 1} days"
+        yield Finding("message-retention", queue, f"VisibilityTimeout = {visibility} s", limit, fix)
 
 
 def _visibility_factor_of(queue: Resource) -> int:

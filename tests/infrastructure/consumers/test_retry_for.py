@@ -1,6 +1,7 @@
 """With ``retry_for``, the queue has enough retention and receives for a message to survive each kind of outage."""
 
 import json
+import re
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 from aws_cdk import Duration
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Annotations, Match, Template
+from aws_cdk.aws_lambda_event_sources import SqsEventSource
 
 from claim_check.testing.world import queue_limits
 from claim_check_cdk import (
@@ -33,7 +35,9 @@ from tests.support.templates import (
     imported_queue,
     make_function,
     new_stack,
+    only,
     resources,
+    warnings_of,
     without_function,
 )
 
@@ -43,6 +47,7 @@ DAY = 86_400
 HANDLER = "invoices.handler:handle"
 PACKAGE = EXAMPLES / "first_pipeline" / "invoices"
 FIFO = FifoOptions(on_poison="dead-letter")
+LONGEST_TIMEOUT = Duration.minutes(30)
 
 
 def pipeline(stack: cdk.Stack, **arguments: Any) -> ClaimCheckPipeline:
@@ -191,19 +196,87 @@ def test_a_timeout_of_30_minutes_needs_a_visibility_timeout_of_90(minutes: int |
     assert queue.visibility_timeout.to_minutes() == (minutes or 90)
 
 
-def test_your_own_function_with_a_long_timeout_needs_a_longer_retention() -> None:
-    def build(**options: Any) -> dict[str, Any]:
-        stack = new_stack()
-        timeout = Duration.minutes(30)
-        made = without_function(stack, timeout=timeout, **options)
-        made.add_consumer(make_function(stack, timeout=timeout, memory_size=512))
-        queues = resources(Template.from_stack(stack), "AWS::SQS::Queue").values()
-        return next(queue for queue in queues if "RedrivePolicy" in queue)
+def with_handler(stack: cdk.Stack, **options: Any) -> None:
+    pipeline(stack, timeout=LONGEST_TIMEOUT, alarms=False, **options)
 
-    with pytest.raises(InvalidSettingsError, match=r"Fix: pass retention=Duration\.seconds\(619200\)"):
-        build()
-    queue = build(retention=Duration.seconds(619_200))
-    assert queue["RedrivePolicy"]["maxReceiveCount"] * queue["VisibilityTimeout"] < queue["MessageRetentionPeriod"]
+
+def with_own_function(stack: cdk.Stack, **options: Any) -> None:
+    function = make_function(stack, timeout=LONGEST_TIMEOUT, memory_size=512)
+    without_function(stack, timeout=LONGEST_TIMEOUT, **options).add_consumer(function)
+
+
+def with_own_mapping(stack: cdk.Stack, **options: Any) -> None:
+    made = without_function(stack, timeout=LONGEST_TIMEOUT, **options)
+    function = make_function(stack, timeout=LONGEST_TIMEOUT, memory_size=512, environment=made.consumer_environment())
+    made.grant_worker(function)
+    function.add_event_source(SqsEventSource(made.queue.queue, report_batch_item_failures=True))
+
+
+def source_queue_in(stack: cdk.Stack) -> Any:
+    (queue,) = (
+        one for one in resources(Template.from_stack(stack), "AWS::SQS::Queue").values() if "RedrivePolicy" in one
+    )
+    return queue
+
+
+@pytest.mark.parametrize("fifo", [None, FIFO], ids=["standard", "fifo"])
+@pytest.mark.parametrize(
+    "build, of_queue",
+    [(with_handler, {"function_timeout": LONGEST_TIMEOUT}), (with_own_function, {}), (with_own_function, None)],
+)
+def test_a_computed_visibility_timeout_fits_a_function_with_a_long_timeout(
+    build: Any, of_queue: Any, fifo: Any
+) -> None:
+    stack = new_stack()
+    options = {"fifo": fifo} if of_queue is None else {"queue": MessageQueue(stack, "Q", fifo=fifo, **of_queue)}
+    build(stack, **options)
+    queue = source_queue_in(stack)
+    assert queue["VisibilityTimeout"] == 5400
+    assert queue["RedrivePolicy"]["maxReceiveCount"] * 5400 < queue["MessageRetentionPeriod"]
+    function = only(Template.from_stack(stack), "AWS::Lambda::Function")
+    assert function["Environment"]["Variables"]["CLAIM_CHECK_VISIBILITY_SECONDS"] == "5400"
+
+
+@pytest.mark.parametrize("build", [with_handler, with_own_function, with_own_mapping])
+def test_a_chosen_visibility_timeout_must_let_such_a_functions_messages_reach_the_dlq(build: Any) -> None:
+    def errors(seconds: int, days: int) -> list[tuple[str, str]]:
+        stack = new_stack()
+        times = {"visibility_timeout": Duration.seconds(seconds), "retention": Duration.days(days)}
+        build(stack, queue=MessageQueue(stack, "Q", function_timeout=LONGEST_TIMEOUT, **times))
+        return all_errors_of(stack)
+
+    ((rule, text),) = errors(3 * 3600, days=4)
+    assert rule == "message-retention"
+    assert "visibility_timeout=Duration.seconds(5400), or a retention of 8 days" in text
+    assert errors(5400, days=4) == errors(3 * 3600, days=8) == []
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+@pytest.mark.parametrize("build", [with_handler, with_own_function])
+def test_an_imported_queue_needs_only_90_minutes_for_a_long_timeout(build: Any, fifo: bool) -> None:
+    stack = new_stack()
+    build(stack, queue=imported_queue(stack, fifo=fifo))
+    (warning,) = warnings_of(stack, "imported-queue")
+    assert "a visibility timeout of at least 5400 s" in warning
+
+
+@pytest.mark.parametrize("build", [with_handler, with_own_function])
+def test_retry_for_with_a_long_timeout_requires_a_retention(build: Any) -> None:
+    retry_for = Duration.minutes(30)
+    with pytest.raises(InvalidSettingsError, match="Fix: pass retention=") as raised:
+        build(new_stack(), retry_for=retry_for)
+    (advised,) = re.findall(r"retention=Duration\.seconds\((\d+)\)", str(raised.value))
+    stack = new_stack()
+    build(stack, retry_for=retry_for, retention=Duration.seconds(int(advised)))
+    queue = source_queue_in(stack)
+    assert queue["RedrivePolicy"]["maxReceiveCount"] * queue["VisibilityTimeout"] <= queue["MessageRetentionPeriod"]
+
+
+def test_a_workers_queue_keeps_six_times_its_timeout() -> None:
+    """The payloads' retention depends on it."""
+    stack = new_stack()
+    without_function(stack, timeout=LONGEST_TIMEOUT)
+    assert source_queue_in(stack)["VisibilityTimeout"] == 3 * 3600
 
 
 @pytest.mark.parametrize("fifo", [None, FIFO, FifoOptions(on_poison="block")])

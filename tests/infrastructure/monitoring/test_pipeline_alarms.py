@@ -9,6 +9,8 @@ import aws_cdk as cdk
 import pytest
 from aws_cdk import Duration
 from aws_cdk import aws_cloudwatch as cloudwatch
+from aws_cdk import aws_iam as iam
+from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Template
@@ -376,6 +378,22 @@ def test_each_distinct_name_of_a_pipelines_producers_is_watched() -> None:
     metrics = [one for one in watched(Template.from_stack(stack).to_json()) if one.name == "PublishFailed"]
     assert [one.dimensions["service"] for one in metrics] == ["scans-producer", "topic-producer"]
     assert alarms.alarms.keys() >= {"PublishFailed", "PublishFailed2"}
+
+
+def test_an_imported_function_with_a_long_timeout_gets_the_longer_windows_too() -> None:
+    def windows(*, is_imported: bool) -> dict[str, int]:
+        stack = new_stack()
+        timeout = Duration.minutes(30)
+        function = make_function(stack, timeout=timeout, memory_size=512)
+        if is_imported:
+            role = iam.Role.from_role_name(stack, "Role", "scans")
+            arn = stack.format_arn(service="lambda", resource="function:scans")
+            function = lambda_.Function.from_function_attributes(stack, "Imported", function_arn=arn, role=role)
+        made = ClaimCheckPipeline(stack, "Scans", timeout=timeout)
+        made.add_consumer(function)
+        return {name: alarm.node.default_child.evaluation_periods for name, alarm in made.alarms.alarms.items()}
+
+    assert windows(is_imported=True) == windows(is_imported=False)
 
 
 def test_alarms_notify_an_sns_topic_only_when_a_topic_is_given(publishers: Publishers) -> None:
