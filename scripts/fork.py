@@ -16,11 +16,12 @@ _PROJECT: Final = Path(__file__).resolve().parents[1]
 _METADATA: Final = tomllib.loads((_PROJECT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 _CONSTRUCTS: Final = _PROJECT / "constructs" / "claim_check_cdk"
 _LIBRARY: Final = _PROJECT / "lambda_src" / "claim_check"
-_IMPORT: Final = re.compile(r"^from claim_check(?:_cdk)?\.([\w.]+) import", re.MULTILINE)
+_IMPORT: Final = re.compile(r"^(?P<start>(?:lazy )?from) claim_check(?:_cdk)?\.(?P<module>[\w.]+) import", re.MULTILINE)
 
 _EXPORTS: Final = {
     "FifoOptions": "queues.message_queue",
     "MessageQueue": "queues.message_queue",
+    "PYTHON_RUNTIME": "functions.python_runtime",
     "PayloadBucket": "buckets.payload_bucket",
     "RetentionTerms": "queues.retained_for_queues",
 }
@@ -52,7 +53,7 @@ def _main(folder: str) -> None:
         file = _file_of(module, target)
         file.parent.mkdir(parents=True, exist_ok=True)
         (file.parent / "__init__.py").touch()
-        file.write_text(_IMPORT.sub(rf"from {package}.\1 import", source), encoding="utf-8")
+        file.write_text(_IMPORT.sub(rf"\g<start> {package}.\g<module> import", source), encoding="utf-8")
     shutil.copy(_PROJECT / "LICENSE", target)
     sys.stdout.write(f"Copied the constructs to {target}. Use: from {package} import {', '.join(_EXPORTS)}\n")
     sys.stdout.write(f"{_requirements()}\n")
@@ -68,7 +69,7 @@ def _sources() -> dict[str, str]:
         if module not in sources and module not in _NUMBERS:
             root = _LIBRARY if module.startswith("spec.") else _CONSTRUCTS
             sources[module] = stand_ins.get(module) or _file_of(module, root).read_text(encoding="utf-8")
-            waiting += _IMPORT.findall(sources[module])
+            waiting += (line["module"] for line in _IMPORT.finditer(sources[module]))
     used = set(re.findall(r"\b[A-Z][A-Z_]+\b", "".join(sources.values())))
     return sources | {module: _constants(module, used) for module in _NUMBERS}
 
@@ -81,7 +82,7 @@ def _stand_ins() -> dict[str, str]:
         f"{exports}from claim_check_cdk.rules.pack import turn_on\n\nturn_on()\n\n__all__ = {list(_EXPORTS)}\n"
     )
     blocks = (_CONSTRUCTS / "building_blocks.py").read_text(encoding="utf-8").partition("\n__all__")[0]
-    without_inbox = re.sub(r"^from \S+\.(stores\.\w+|tables) import .*\n", "", blocks, flags=re.MULTILINE)
+    without_inbox = re.sub(r"^(lazy )?from \S+\.(stores\.\w+|tables) import .*\n", "", blocks, flags=re.MULTILINE)
     return {
         "__init__": init,
         "base.arguments": _NO_TYPE_CHECKS,

@@ -58,7 +58,7 @@ def test_the_fork_is_whole_files_of_the_package_with_at_most_3900_lines_and_no_u
     folder = Path(fork.__file__).parent
     copies = {file.relative_to(folder).as_posix(): file.read_text(encoding="utf-8") for file in folder.rglob("*.py")}
     assert "".join(copies.values()).count("\n") <= 3900
-    assert not re.search(r"^ *(from|import) claim_check", "".join(copies.values()), re.MULTILINE)
+    assert not re.search(r"^ *(lazy )?(from|import) claim_check", "".join(copies.values()), re.MULTILINE)
     subprocess.run(
         [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select", "F", folder], check=True
     )
