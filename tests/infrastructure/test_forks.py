@@ -60,7 +60,18 @@ def test_the_fork_is_whole_files_of_the_package_with_at_most_3900_lines_and_no_u
     assert "".join(copies.values()).count("\n") <= 3900
     assert not re.search(r"^ *(lazy )?(from|import) claim_check", "".join(copies.values()), re.MULTILINE)
     subprocess.run(
-        [sys.executable, "-m", "ruff", "check", "--isolated", "--no-cache", "--select", "F", folder], check=True
+        [
+            sys.executable,
+            "-m",
+            "ruff",
+            "check",
+            "--isolated",
+            "--no-cache",
+            "--target-version=py315",
+            "--select=F",
+            folder,
+        ],
+        check=True,
     )
 
     def original(name):

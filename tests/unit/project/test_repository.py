@@ -70,8 +70,8 @@ UNWANTED = {
     "a path of somebody's machine": re.compile(r"(?<![\w.$}])/(?:home/\w|root/|Users/\w|work/\w)"),
 }
 # Options of the tool that writes lock files; they keep addresses out of them. An option whose value is filled in
-# at run time names no address either.
-HARMLESS = re.compile(r"--no-emit-[a-z-]+|unexport PIP_FIND_LINKS|--find-[a-z]+ \{")
+# at run time names no address either, and neither does one that ends a tuple.
+HARMLESS = re.compile(r'--no-emit-[a-z-]+|unexport PIP_FIND_LINKS|--find-[a-z]+(?: \{|"\))')
 
 
 def unwanted(text: str) -> list[str]:
