@@ -38,7 +38,7 @@ lazy from claim_check.errors import (
 lazy from claim_check.handler.batched import batched
 lazy from claim_check.handler.calling import expecting
 lazy from claim_check.handler.message import Message
-lazy from claim_check.handler.orm_writes import safe_to_repeat
+lazy from claim_check.handler.orms.outside_writes import safe_to_repeat
 lazy from claim_check.handler.router import Router
 lazy from claim_check.handlers import lambda_handler
 lazy from claim_check.messages.envelope import Envelope

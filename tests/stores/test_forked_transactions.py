@@ -9,8 +9,9 @@ import pytest
 from claim_check import Table, Transaction
 from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.errors import InvalidSetting
+from claim_check.handler.orms import django_connections, sqlalchemy_engines
 from claim_check.handler.unit_of_work import unit_of
-from claim_check.private_apis import django_connections, log_keys, sqlalchemy_engines
+from claim_check.private_apis import log_keys
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import PostgresOutbox
 from claim_check.testing import run

@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 import sqlalchemy as sa
 
-from claim_check.private_apis import shared_loop
+from claim_check.handler.tasks import shared_loop
 from claim_check.sql.inbox import PostgresInbox
 from claim_check.testing import run
 from tests.support.harness import Fakes

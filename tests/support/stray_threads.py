@@ -18,7 +18,7 @@ from unittest.mock import patch
 
 import pytest
 
-from claim_check.private_apis.shared_loop import THREAD_NAME as EVENT_LOOP_THREAD
+from claim_check.handler.tasks.shared_loop import THREAD_NAME as EVENT_LOOP_THREAD
 from tests.support.worker_world import PATIENCE_SECONDS
 
 _PRODUCT = ("claim_check.", "claim_check_ops.")

@@ -19,10 +19,10 @@ from claim_check.handler.commit import (
 )
 from claim_check.inbox.rows import STATUS_CODES, storable_text
 from claim_check.metrics import METRIC_DIMENSION, Metric
-from claim_check.private_apis.frames import frames_of, last_line, own_line, type_name
-from claim_check.private_apis.own_code import OwnCode
 from claim_check.spec.object_keys import is_name
+from claim_check.telemetry.frames import frames_of, last_line, own_line, type_name
 from claim_check.telemetry.message_log import Reason
+from claim_check.telemetry.own_code import OwnCode
 from claim_check.telemetry.tracebacks import traceback_of
 
 

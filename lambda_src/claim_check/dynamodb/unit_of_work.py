@@ -14,8 +14,8 @@ from typing import Any, Final, NoReturn
 from claim_check.dynamodb.writes import Attributes, Table, TableWrite, checked_write, condition_alone, size_of
 from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting, RetryLater, TransactionLimit, Unavailable
 from claim_check.handler.commit import ItemChanged, LostRace
+from claim_check.handler.decorated_writes import check_write
 from claim_check.handler.unit_of_work import UnitOfWork, check_process, refuse
-from claim_check.private_apis.decorators import check_write
 from claim_check.runtime import Deadline, blocking_call
 from claim_check.spec.limits import TRANSACTION_MAX_BYTES, TRANSACTION_MAX_ITEMS
 lazy from claim_check.dynamodb.reads import ItemReader, Read

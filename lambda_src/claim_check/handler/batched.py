@@ -21,11 +21,11 @@ from typing import Any, Final, Protocol, overload
 from claim_check.errors import BatchFailed, InvalidSetting, RetryLater, Unavailable
 from claim_check.handler.libraries import close_django_connections
 from claim_check.handler.signatures import signature_of
-from claim_check.private_apis.frames import last_line, own_line, type_name
-from claim_check.private_apis.futures import is_future, wait_for_futures_in
-from claim_check.private_apis.own_code import OwnCode
+from claim_check.handler.tasks.returned_futures import is_future, wait_for_futures_in
 from claim_check.runtime import PerProcess
 from claim_check.sharing.permits import Permit, current_permit, unfinished_groups
+from claim_check.telemetry.frames import last_line, own_line, type_name
+from claim_check.telemetry.own_code import OwnCode
 
 QUIET_SECONDS: Final = 0.2
 """A batch goes once nothing has joined it for this long."""

@@ -24,15 +24,15 @@ from claim_check.errors import (
 )
 from claim_check.handler.message import Message, envelope_of
 from claim_check.handler.signatures import FITTED, fit_of, hides_model, is_our_wrapper
+from claim_check.handler.tasks.forgotten_awaits import watch_for_forgotten_awaits
+from claim_check.handler.tasks.returned_futures import is_future, wait_for_futures_in
 from claim_check.handler.unit_of_work import find_unit
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.room import StartOver
-from claim_check.private_apis.forgotten_awaits import watch_for_forgotten_awaits
-from claim_check.private_apis.futures import is_future, wait_for_futures_in
-from claim_check.private_apis.own_code import ROUTES
 from claim_check.runtime import Deadline
-lazy from claim_check.private_apis import event_loops
+from claim_check.telemetry.own_code import ROUTES
+lazy from claim_check.handler.tasks import async_calls
 
 _LOOKUPS: Final = "__claim_check_expects__"
 """The attribute that lists a handler's `expecting` functions, so that they can run before the payload is opened."""
@@ -342,7 +342,7 @@ def _finished(result: object, handler: Callable[..., Any], deadline: Deadline | 
     if result is None:
         return None
     if inspect.isawaitable(result):
-        return _finished(event_loops.run(result, handler, deadline), handler, deadline, in_iterators=in_iterators)
+        return _finished(async_calls.run(result, handler, deadline), handler, deadline, in_iterators=in_iterators)
     awaitables = wait_for_futures_in(result, deadline, in_iterators=in_iterators)
     if is_future(result):
         return None if result.cancelled() else _finished(result.result(), handler, deadline, in_iterators=in_iterators)

@@ -7,10 +7,10 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from claim_check.handler.orm_writes import watching_handler
+from claim_check.handler.orms.outside_writes import watching_handler
 from claim_check.private_apis.import_hooks import when_imported
 from claim_check.private_apis.log_keys import own_log_keys
-lazy from claim_check.private_apis import django_connections, sqlalchemy_engines
+lazy from claim_check.handler.orms import django_connections, sqlalchemy_engines
 
 
 @contextmanager

@@ -10,8 +10,8 @@ from claim_check.handler.message import Message
 from claim_check.handler.middleware import Middleware, checked, inside
 from claim_check.handler.signatures import HANDLE
 from claim_check.messages.event import id_text
-from claim_check.private_apis.own_code import ROUTES
 from claim_check.spec.object_keys import is_name
+from claim_check.telemetry.own_code import ROUTES
 
 _NAME: Final = "1 to 128 letters, digits and . _ -"
 

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable
 from typing import Self
 
+from claim_check.handler.decorated_writes import check_write
 from claim_check.handler.unit_of_work import UnitOfWork
-from claim_check.private_apis.decorators import check_write
 lazy from claim_check.handler.loads.loads import Loads
 
 

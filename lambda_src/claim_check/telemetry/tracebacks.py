@@ -8,7 +8,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from claim_check.private_apis.own_code import LIBRARY
+from claim_check.telemetry.own_code import LIBRARY
 
 MAX_LENGTH: Final = 16_000
 """The most characters that a log line has of a traceback, or of a list of frames."""

@@ -54,7 +54,6 @@ OF_OPTIONAL_PACKAGES = {
     "payloads.lost_values",
     "payloads.model_parsing",
     "private_apis.psycopg_statements",
-    "private_apis.sqlalchemy_sessions",
     "rows.pydantic_models",
     "sql",
     "telemetry.tracing",

@@ -37,7 +37,7 @@ def new_process(monkeypatch):
     monkeypatch.setattr(paths, "_users", PerProcess(paths._Users))
     monkeypatch.setattr(paths, "_WAIT_SECONDS", 60)
     monkeypatch.setattr(
-        "claim_check.private_apis.shared_loop.BLOCKED_SECONDS", 0.2
+        "claim_check.handler.tasks.shared_loop.BLOCKED_SECONDS", 0.2
     )  # handlers poll for their neighbors
     count_waiters(monkeypatch)
     yield

@@ -34,7 +34,7 @@ from claim_check.handler.commit import SAME_ITEM, EmptyKey, LostRace, Transactio
 from claim_check.handler.loads.items import Batch, BatchSize, ItemSource, are_lines_of_payload, carries_data
 from claim_check.handler.loads.kept_state import Call, KeptState, Stop
 from claim_check.handler.loads.progress import SKIP_FIX, START_OVER
-from claim_check.handler.orm_writes import watching_batch
+from claim_check.handler.orms.outside_writes import watching_batch
 from claim_check.handler.unit_of_work import HandlerCall, UnitOfWork, unit_of
 from claim_check.inbox.rows import Position
 from claim_check.spec.stored_formats import current_digest

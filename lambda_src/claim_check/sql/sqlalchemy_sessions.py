@@ -8,8 +8,8 @@ from functools import cache
 from typing import Any, Final
 from weakref import WeakSet
 
+from claim_check.handler.decorated_writes import check_added, may_be_decorated
 from claim_check.handler.unit_of_work import UnitOfWork, find_unit
-from claim_check.private_apis.decorators import check_added, may_be_decorated
 from claim_check.private_apis.import_hooks import when_imported
 from claim_check.sql.handler_connection import JoinedConnection
 

@@ -11,7 +11,7 @@ import pytest
 from claim_check import DeadlineExceeded, InvalidSetting, Router, Table, Transaction
 from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.handler.calling import deciding_error, synchronous
-from claim_check.private_apis import event_loops
+from claim_check.handler.tasks import async_calls
 from claim_check.runtime import Deadline, Runtime
 from claim_check.testing import run
 from tests.support.async_handlers import in_a_worker, in_the_test_kit, installed_library, on_threads
@@ -89,7 +89,7 @@ PENDING = {
 @pytest.mark.usefixtures("task_factory")
 @pytest.mark.parametrize("start", PENDING.values(), ids=PENDING)
 def test_a_task_that_stays_pending_fails_the_attempt_even_if_that_is_caught(start, monkeypatch):
-    monkeypatch.setattr(event_loops, "GRACE_SECONDS", 0)
+    monkeypatch.setattr(async_calls, "GRACE_SECONDS", 0)
     tasks, router = [], Router()
 
     @router.on("Event")
@@ -213,7 +213,7 @@ def test_an_unread_error_fails_only_its_own_message(consume):
 
 
 def test_the_wait_for_tasks_ends_at_the_deadline(monkeypatch):
-    monkeypatch.setattr(event_loops, "GRACE_SECONDS", math.inf)
+    monkeypatch.setattr(async_calls, "GRACE_SECONDS", math.inf)
 
     async def handle(_tx):
         PENDING["own code"]()
@@ -224,7 +224,7 @@ def test_the_wait_for_tasks_ends_at_the_deadline(monkeypatch):
 
 @pytest.mark.usefixtures("task_factory")
 def test_a_librarys_task_finishes_the_applications_callback_and_lives_on(monkeypatch):
-    monkeypatch.setattr(event_loops, "GRACE_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr(async_calls, "GRACE_SECONDS", PATIENCE_SECONDS)
     workers = []
 
     async def handle(_message, tx):

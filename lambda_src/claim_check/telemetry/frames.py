@@ -10,7 +10,7 @@ from pathlib import Path
 from types import FrameType, TracebackType
 from typing import Final
 
-from claim_check.private_apis.own_code import LIBRARY, Module, OwnCode, is_generated, module_of
+from claim_check.telemetry.own_code import LIBRARY, Module, OwnCode, is_generated, module_of
 from claim_check.telemetry.tracebacks import MAX_LENGTH, folded
 
 _GENERATED: Final = "<generated>"

@@ -26,8 +26,8 @@ from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeGuard
 from claim_check.errors import InvalidSetting
 from claim_check.handler.savepoints import inside_current_savepoints
 from claim_check.handler.unit_of_work import refuse
-from claim_check.private_apis.frames import stack_of
 from claim_check.runtime import PerProcess, this_thread
+from claim_check.telemetry.frames import stack_of
 
 if sys.platform == "win32":
     from asyncio import ProactorEventLoop as _PlatformLoop

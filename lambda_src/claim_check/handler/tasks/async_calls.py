@@ -11,11 +11,11 @@ from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from claim_check.errors import DeadlineExceeded, InvalidSetting
+from claim_check.handler.tasks.returned_futures import pending_tasks_in
+from claim_check.handler.tasks.shared_loop import BLOCKED_SECONDS, CLOSING, Borrower, is_task
 from claim_check.handler.unit_of_work import refuse
-from claim_check.private_apis.futures import pending_tasks_in
-from claim_check.private_apis.own_code import OwnCode
-from claim_check.private_apis.shared_loop import BLOCKED_SECONDS, CLOSING, Borrower, is_task
 from claim_check.runtime import Deadline
+from claim_check.telemetry.own_code import OwnCode
 
 _WAKE_SECONDS: Final = 0.1
 """How often to check the deadline, because a worker can change it at any time."""

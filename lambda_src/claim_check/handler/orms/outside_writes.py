@@ -1,8 +1,8 @@
 """Rejects a handler's writes on an ORM's own connection.
 
 They're outside the handler's transaction, so they would be repeated after a crash. In a load, they can be lost too, if
-they're committed later than their batch. The statements are reported by `private_apis.django_connections` and
-`private_apis.sqlalchemy_engines`.
+they're committed later than their batch. The statements are reported by `handler.orms.django_connections` and
+`handler.orms.sqlalchemy_engines`.
 """
 
 import inspect

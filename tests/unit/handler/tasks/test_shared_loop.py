@@ -12,8 +12,8 @@ import pytest
 
 from claim_check import Table
 from claim_check.errors import ErrorCode, InvalidSetting
+from claim_check.handler.tasks import shared_loop
 from claim_check.payloads.download import Download
-from claim_check.private_apis import shared_loop
 from claim_check.runtime import blocking_call
 from claim_check.testing import run
 from demo.waiting import wait_until

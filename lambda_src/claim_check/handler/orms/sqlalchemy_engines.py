@@ -8,7 +8,7 @@ from functools import cache
 from typing import Any, Final
 from weakref import WeakSet
 
-from claim_check.handler.orm_writes import check_write, current_handling, note_in_batch
+from claim_check.handler.orms.outside_writes import check_write, current_handling, note_in_batch
 from claim_check.runtime import PerProcess
 
 _FIX: Final = "create the engine with creator=tx.join"
