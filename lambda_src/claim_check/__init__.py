@@ -36,7 +36,7 @@ lazy from claim_check.errors import (
     UploadRefused,
 )
 lazy from claim_check.handler.batched import batched
-lazy from claim_check.handler.calling import expecting
+lazy from claim_check.handler.expecting import expecting
 lazy from claim_check.handler.message import Message
 lazy from claim_check.handler.orms.outside_writes import safe_to_repeat
 lazy from claim_check.handler.router import Router

@@ -1,47 +1,31 @@
-"""Calls a sync or async handler, and checks beforehand that the handler accepts the message.
+"""Calls a sync or async handler, and returns only once all of its work is done.
 
-A `Router` must have a route for the message. If the handler is decorated with `expecting`, the message's claim must
-match the claim that the application recorded.
+`blocking` makes any handler an ordinary function. `synchronous` also picks one error from an exception group.
 """
 
 import inspect
 import math
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable
 from contextlib import nullcontext
-from contextvars import ContextVar
 from functools import partial, wraps
-from types import AsyncGeneratorType, FunctionType, GeneratorType, MethodType
-from typing import Any, Final, NamedTuple, cast
+from types import AsyncGeneratorType, GeneratorType
+from typing import Any, Final
 
 from claim_check.errors import (
-    ClaimMismatch,
     ConsumeError,
     HandlerFailed,
     InvalidSetting,
     LostLease,
     RetryLater,
-    UnsupportedVersion,
 )
-from claim_check.handler.message import Message, envelope_of
+from claim_check.handler.message import Message
 from claim_check.handler.signatures import FITTED, fit_of, hides_model, is_our_wrapper
 from claim_check.handler.tasks.forgotten_awaits import watch_for_forgotten_awaits
-from claim_check.handler.tasks.returned_futures import is_future, wait_for_futures_in
 from claim_check.handler.unit_of_work import find_unit
-from claim_check.messages.envelope import Envelope
-from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.room import StartOver
 from claim_check.runtime import Deadline
-from claim_check.telemetry.own_code import ROUTES
 lazy from claim_check.handler.tasks import async_calls
-
-_LOOKUPS: Final = "__claim_check_expects__"
-"""The attribute that lists a handler's `expecting` functions, so that they can run before the payload is opened."""
-
-_COMPARES: Final = "__claim_check_compares__"
-"""The attribute that marks a ``__call__`` method that already runs its instance's `expecting` functions."""
-
-HAS_MIDDLEWARE: Final = "__claim_check_has_middleware__"
-"""The attribute that says whether a `Router` runs the application's code before a route, as a decorator does."""
+lazy from claim_check.handler.tasks.returned_futures import is_future, wait_for_futures_in
 
 _LAMBDA_CONTEXT: Final = frozenset(
     {"aws_request_id", "function_name", "get_remaining_time_in_millis", "invoked_function_arn", "memory_limit_in_mb"}
@@ -61,184 +45,6 @@ _RETURNED_FAILURES: Final = (
     "why the message failed"
 )
 
-type ExpectedClaim = Callable[[Envelope], Claim | Awaitable[Claim | None] | None]
-"""A function that returns the claim that the application recorded for a message, or None if there isn't one."""
-
-
-class _Comparisons(NamedTuple):
-    """A message, and the `expecting` functions that have accepted its claim in the current call of the handler."""
-
-    envelope: Envelope
-    passed: list[ExpectedClaim]
-
-
-_comparisons: Final[ContextVar[_Comparisons | None]] = ContextVar("comparisons of a claim", default=None)
-
-
-def expecting[Handler: Callable[..., Any]](find: ExpectedClaim) -> Callable[[Handler], Handler]:
-    """Decorate a handler so that it runs only if the message's claim matches the one your application recorded.
-
-    ::
-
-        @expecting(recorded_claim)
-        def handle(message, tx): ...
-
-    If the claims differ, the handler isn't called and the message is dead-lettered as `ClaimMismatch`. An exception
-    from ``find`` is treated like one from the handler.
-
-    On the pipeline's handler or one of its routes, the outermost ``expecting`` compares the claims before the payload
-    is downloaded. Any other does so when its function is called. If ``find`` returns None before a decorator above
-    ``expecting`` or the router's middleware has run, it's called again afterward.
-
-    Args:
-        find: A function that takes the `Envelope` and returns the claim that your application stored for the event, or
-            None if there isn't one.
-
-    Returns:
-        A decorator for your handler.
-    """
-
-    def decorate(handler: Handler) -> Handler:
-        if isinstance(handler, staticmethod | classmethod):
-            return cast("Handler", type(handler)(decorate(handler.__func__)))
-        _mark(handler, find)
-        if isinstance(handler, FunctionType | MethodType | partial):
-            return cast("Handler", _comparing(handler, find))
-        _compare_in_calls_of(handler if isinstance(handler, type) else type(handler))
-        return handler
-
-    return decorate
-
-
-def _mark(handler: object, find: ExpectedClaim) -> None:
-    """Add a lookup to the undecorated handler, which a router already has if ``expecting`` is above ``router.on``."""
-    if isinstance(handler, MethodType):  # it can't have attributes
-        return
-    setattr(handler, _LOOKUPS, (*getattr(handler, _LOOKUPS, ()), find))
-    if is_our_wrapper(handler):
-        _mark(vars(handler)["__wrapped__"], find)
-
-
-def _comparing(handler: Callable[..., Any], find: ExpectedClaim) -> Callable[..., Any]:
-    wrapper: Callable[..., Any] = _preceded_by(lambda *arguments: check_claim(wrapper, *arguments), handler)
-    setattr(wrapper, _LOOKUPS, (find,))  # the handler's other lookups may belong to other routes
-    return wrapper
-
-
-def _compare_in_calls_of(kind: type) -> None:
-    """Make each instance of a callable class run its own lookups, if it has any.
-
-    A wrapper around the instance would hide its type and its own methods.
-    """
-    method = inspect.getattr_static(kind, "__call__", None)
-    if isinstance(method, FunctionType) and not hasattr(method, _COMPARES):
-        wrapper = _preceded_by(check_claim, method)
-        setattr(wrapper, _COMPARES, True)
-        setattr(kind, "__call__", wrapper)  # noqa: B010 - type checkers reject assigning to a method
-
-
-def _preceded_by(check: Callable[..., None], handler: Callable[..., Any]) -> Callable[..., Any]:
-    def call(*arguments: object, **options: object) -> object:
-        check(*arguments, *options.values())
-        return handler(*arguments, **options)
-
-    async def call_async(*arguments: object, **options: object) -> object:
-        check(*arguments, *options.values())
-        return await handler(*arguments, **options)
-
-    wrapper = call_async if inspect.iscoroutinefunction(handler) else call  # outer decorators may ask which it is
-    wraps(_function_of(handler))(wrapper)
-    wraps(handler, assigned=())(wrapper)
-    return wrapper
-
-
-def route_of(routes: Mapping[str, Callable[..., Any]], event_type: str) -> Callable[..., Any]:
-    """Return the handler for an event type.
-
-    Raises:
-        UnsupportedVersion: No handler is registered for the event type.
-    """
-    if event_type not in routes:
-        raise UnsupportedVersion(
-            f"eventType: {event_type} has no route; the router has {', '.join(sorted(routes)) or 'none'}. "
-            f'Fix: add @router.on("{event_type}")'
-        )
-    return routes[event_type]
-
-
-def check_before_download(handler: object, envelope: Envelope) -> None:
-    """Run the checks on a message that don't need its payload, and make it the current message for `check_claim`.
-
-    Raises:
-        UnsupportedVersion: ``handler`` is a router, and has no route for the message's event type.
-        ClaimMismatch: The message's claim differs from the claim in the application's own records. This is checked only
-            if the handler has the `expecting` decorator, which supplies a function to look up that record.
-    """
-    _comparisons.set(_Comparisons(envelope, []))
-    check_claim(handler)
-    is_early = False
-    while (routes := getattr(handler, ROUTES, None)) is not None:
-        is_early |= _inside_decorator(handler) is not None or getattr(handler, HAS_MIDDLEWARE, False)
-        handler = route_of(routes, envelope.event_type)
-        check_claim(handler, is_early=is_early)
-
-
-def check_claim(handler: object, *arguments: object, is_early: bool = False) -> None:
-    """Compare the current message's claim with each record that a handler expects, unless that's been done already.
-
-    A message among the handler's ``arguments`` takes precedence, because a thread that the application starts has no
-    current message. Outside a consumer, as when a test calls the handler directly, nothing is compared.
-
-    A lookup may need something that one of the application's decorators sets up. So if it finds nothing before such a
-    decorator has run, it isn't done yet. ``is_early`` says that the handler's router has one, or middleware.
-    """
-    comparisons = _comparisons_for(arguments)
-    if comparisons is None:
-        return
-    for find in getattr(handler, _LOOKUPS, ()):
-        if find not in comparisons.passed:
-            expected = synchronous(find)(comparisons.envelope)
-            if expected is not None:
-                _compare(expected, comparisons.envelope)
-            elif is_early or find in getattr(_inside_decorator(handler), _LOOKUPS, ()):
-                continue
-            comparisons.passed.append(find)
-
-
-def _inside_decorator(handler: object) -> object:
-    """Return what the outermost of the application's `wraps` decorators wraps, or None if the handler has none."""
-    wrapped = getattr(handler, "__wrapped__", None)
-    if is_our_wrapper(handler):
-        return _inside_decorator(wrapped)
-    return _inside_decorator(handler.func) if wrapped is None and isinstance(handler, partial) else wrapped
-
-
-def _comparisons_for(arguments: tuple[object, ...]) -> _Comparisons | None:
-    current = _comparisons.get()
-    for argument in arguments:
-        if type(argument) is Message:
-            envelope = envelope_of(argument)
-            if current is None or current.envelope is not envelope:
-                return _Comparisons(envelope, [])
-    return current
-
-
-def _compare(expected: Claim, envelope: Envelope) -> None:
-    """Compare a message's claim with the application's record.
-
-    Raises:
-        ClaimMismatch: The recorded object, version, length, or hash differs. The error says which.
-    """
-    claim = envelope.payload
-    if not isinstance(claim, Claim):
-        raise ClaimMismatch("payloadRef: missing, but the application's record says that the payload is in S3")
-    names = ["bucket", "key", "content_length", "sha256"]
-    if None not in {claim.version_id, expected.version_id}:
-        names.append("version_id")
-    different = [name for name in names if getattr(claim, name) != getattr(expected, name)]
-    if different:
-        raise ClaimMismatch(f"payloadRef: {', '.join(different)} must match the application's record")
-
 
 class HandlerCanceled(HandlerFailed):
     """The handler raised an error that is not an `Exception`, such as `asyncio.CancelledError`."""
@@ -255,7 +61,7 @@ def synchronous(handler: Callable[..., Any], names: tuple[str, ...] = ()) -> Cal
         except ExceptionGroup as group:
             raise deciding_error(group)  # noqa: B904 - `from` would replace the member's own cause
         if isinstance(result, dict) and result.get("batchItemFailures"):
-            raise HandlerFailed(_RETURNED_FAILURES.format(name_of(_function_of(handler))))
+            raise HandlerFailed(_RETURNED_FAILURES.format(name_of(function_of(handler))))
         return result
 
     return call_without_groups
@@ -274,7 +80,7 @@ def blocking(
     Raises:
         InvalidSetting: The handler is a class or a generator function, or doesn't take ``names``.
     """
-    function = _function_of(handler)
+    function = function_of(handler)
     name = name_of(function)
     _check_runs_when_called(function, name)
     fit = fit_of(handler, names, name)
@@ -322,7 +128,7 @@ def _as_exception(error: BaseException) -> Exception:
     return HandlerCanceled(type(error).__qualname__).with_traceback(error.__traceback__)
 
 
-def _function_of(handler: Callable[..., Any]) -> Callable[..., Any]:
+def function_of(handler: Callable[..., Any]) -> Callable[..., Any]:
     return handler.func if isinstance(handler, partial) else handler
 
 

@@ -5,7 +5,9 @@ from enum import Enum
 from typing import Any, Final
 
 from claim_check.errors import InvalidSetting
-from claim_check.handler.calling import HAS_MIDDLEWARE, blocking, check_claim, route_of
+from claim_check.handler.before_download import HAS_MIDDLEWARE, route_of
+from claim_check.handler.calling import blocking
+from claim_check.handler.expecting import check_claim
 from claim_check.handler.message import Message
 from claim_check.handler.middleware import Middleware, checked, inside
 from claim_check.handler.signatures import HANDLE
