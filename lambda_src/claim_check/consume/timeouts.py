@@ -15,9 +15,10 @@ from claim_check.consume.outcomes import LEFT_TO_NEW_OWNER, Outcome
 from claim_check.errors import ConsumeError, DeadlineExceeded, ErrorCode, LostLease, NoTurn
 from claim_check.messages.delivery import Delivery
 from claim_check.metrics import Metric
+from claim_check.private_apis.call_stacks import stack_of
 from claim_check.runtime import Deadline, Runtime
 from claim_check.spec.limits import STOP_SECONDS
-from claim_check.telemetry.frames import frames_of, last_line, own_line, stack_of
+from claim_check.telemetry.frames import frames_of, last_line, own_line
 from claim_check.telemetry.message_log import MessageLog, Reason
 from claim_check.telemetry.own_code import OwnCode
 

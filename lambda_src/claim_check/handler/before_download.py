@@ -3,9 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from claim_check.errors import (
-    UnsupportedVersion,
-)
+from claim_check.errors import UnsupportedVersion
 from claim_check.handler.expecting import begin_comparisons, check_claim, inside_decorator
 from claim_check.messages.envelope import Envelope
 from claim_check.telemetry.own_code import ROUTES

@@ -11,13 +11,7 @@ from functools import partial, wraps
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Final
 
-from claim_check.errors import (
-    ConsumeError,
-    HandlerFailed,
-    InvalidSetting,
-    LostLease,
-    RetryLater,
-)
+from claim_check.errors import ConsumeError, HandlerFailed, InvalidSetting, LostLease, RetryLater
 from claim_check.handler.message import Message
 from claim_check.handler.signatures import FITTED, fit_of, hides_model, is_our_wrapper
 from claim_check.handler.tasks.forgotten_awaits import watch_for_forgotten_awaits

@@ -7,9 +7,7 @@ from functools import partial, wraps
 from types import FunctionType, MethodType
 from typing import Any, Final, NamedTuple, cast
 
-from claim_check.errors import (
-    ClaimMismatch,
-)
+from claim_check.errors import ClaimMismatch
 from claim_check.handler.calling import function_of, synchronous
 from claim_check.handler.message import Message, envelope_of
 from claim_check.handler.signatures import is_our_wrapper

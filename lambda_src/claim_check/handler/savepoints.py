@@ -1,8 +1,17 @@
 """Tracks which of a transaction's writes a rollback to a savepoint undoes, and whose they are.
 
+::
+
+    async def save(order, tx):  # one task for each order
+        with suppress(InvalidOrder), tx.connection.transaction():
+            await validate(order)  # meanwhile another task writes, and a rollback here would undo that too
+            tx.connection.execute("INSERT INTO orders VALUES (%s)", [order.id])
+
 A handler's tasks share one transaction, so a rollback also undoes whatever other tasks have written since the
 savepoint. A context variable tells those writes from the block's own, because the tasks that the block starts inherit
 it. A plain thread inherits nothing, so its writes count as the block's own, unless the block is on a plain thread too.
+
+Tested in tests/stores/test_handlers_on_postgres.py.
 """
 
 from collections.abc import Callable, Iterator

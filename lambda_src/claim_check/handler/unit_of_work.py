@@ -109,7 +109,7 @@ class UnitOfWork(ABC):
         self.check_refusals()
 
     @contextmanager
-    def excusing_torn_reads(self) -> Iterator[None]:
+    def retrying_after_torn_reads(self) -> Iterator[None]:
         """Convert an error in the block to `LostRace` if inconsistent reads may have caused it."""
         try:
             yield

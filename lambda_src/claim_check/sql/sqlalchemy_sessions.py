@@ -1,4 +1,14 @@
-"""Tracks a handler's SQLAlchemy sessions, which can hold changes that haven't reached the connection yet."""
+"""Prevents the commit if a SQLAlchemy session still holds changes that never reached the connection.
+
+::
+
+    def handle(message, tx):
+        engine = create_engine("postgresql+psycopg://", creator=tx.join)
+        with Session(engine) as session:
+            session.add(Order(id=1))  # without session.commit(), the message would complete without its order
+
+Tested in tests/stores/test_sql_unflushed_sessions.py.
+"""
 
 import sys
 from collections.abc import Iterator
@@ -11,6 +21,7 @@ from weakref import WeakSet
 from claim_check.handler.decorated_writes import check_added, may_be_decorated
 from claim_check.handler.unit_of_work import UnitOfWork, find_unit
 from claim_check.private_apis.import_hooks import when_imported
+from claim_check.private_apis.orm_internals import creator_of, unflushed_deletions
 from claim_check.sql.handler_connection import JoinedConnection
 
 _used: Final[ContextVar[Sessions | None]] = ContextVar("sessions of a handler", default=None)
@@ -42,7 +53,7 @@ class Sessions:
     def add(self, session: Any) -> None:
         self._forget_ended()
         self._sessions[session] = session.identity_map
-        self._deletions[session] = getattr(session, "_deleted", None)  # no event reports a deletion before its flush
+        self._deletions[session] = unflushed_deletions(session)
         if _transaction_of(session) is not None:
             self._joined.add(session)
 
@@ -111,7 +122,7 @@ def _check_added(session: Any, instance: object) -> None:
 def _transaction_of(session: Any) -> UnitOfWork | None:
     """Return the transaction whose ``join`` is the creator of the session's engine, or None."""
     with suppress(AttributeError):  # the session has no single engine, or that doesn't use `tx.join`
-        return find_unit(session.bind.engine.pool._creator.__self__)  # noqa: SLF001 - the only public way would connect
+        return find_unit(creator_of(session.bind.engine).__self__)
     return None
 
 

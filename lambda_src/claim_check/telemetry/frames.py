@@ -1,13 +1,12 @@
 """Describes where an error was raised, without anything that could hold payload data: no message, source, or value."""
 
-import sys
 import traceback
 from collections import deque
 from collections.abc import Iterator
 from functools import lru_cache
 from itertools import groupby, islice
 from pathlib import Path
-from types import FrameType, TracebackType
+from types import FrameType
 from typing import Final
 
 from claim_check.telemetry.own_code import LIBRARY, Module, OwnCode, is_generated, module_of
@@ -51,27 +50,6 @@ def frames_of(error: BaseException) -> str:
     if next(errors, None):
         lines.append("[more errors]")
     return "\n".join(lines)[:MAX_LENGTH].encode(errors="replace").decode()
-
-
-def stack_of(thread: int) -> TracebackType | None:
-    """Return where a thread is now, or None if it isn't running."""
-    innermost = sys._current_frames().get(thread)  # noqa: SLF001 - documented, and the only way to see another thread
-    if innermost is None:
-        return None
-    stack = None
-    for frame, line in traceback.walk_stack(innermost):
-        stack = TracebackType(stack, frame, frame.f_lasti, line or frame.f_code.co_firstlineno)
-    return stack
-
-
-def stacklevel_of_application() -> int:
-    """Return the ``stacklevel`` that makes the caller's warning point at the first line outside this library."""
-    level = 1
-    frame: FrameType | None = sys._getframe(1)  # noqa: SLF001 - sys._getframe is documented
-    while frame is not None and frame.f_globals.get("__name__", "").startswith(f"{LIBRARY}."):
-        level += 1
-        frame = frame.f_back
-    return level
 
 
 def _related_errors(error: BaseException) -> Iterator[tuple[str, BaseException]]:

@@ -386,7 +386,7 @@ class Loads:
         began = self._runtime.monotonic()
         with progress.transaction() as tx:
             unit: UnitOfWork = unit_of(tx)
-            with unit.excusing_torn_reads(), watching_batch():
+            with unit.retrying_after_torn_reads(), watching_batch():
                 self._apply(call, batch, tx)
             if len(batch) > 1 and (call.is_cut_short or unit.may_lack_items()):
                 raise _MayLackItems

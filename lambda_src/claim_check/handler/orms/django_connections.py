@@ -1,6 +1,11 @@
-"""Watches the statements on Django's connections, and looks after the connections between messages.
+"""Reports the statements on Django's connections to `outside_writes`, and looks after them between messages.
 
-Django does the latter only between web requests. Import this module only if the application has imported Django.
+Django replaces a broken connection only between web requests, so after a failover, every message would fail here::
+
+    def handle(message):
+        tenant = Tenant.objects.get(name=message.tenant_id)
+
+Import this module only if the application has imported Django. Tested in tests/stores/test_sql_applications.py.
 """
 
 import sys
@@ -10,7 +15,8 @@ from functools import cache
 from typing import Any, Final
 from weakref import WeakSet
 
-from claim_check.handler.orms.outside_writes import check_write, current_handling, note_in_batch
+from claim_check.handler.orms.outside_writes import check_write, note_in_batch, watched_handler
+from claim_check.private_apis.orm_internals import has_had_errors, open_atomic_blocks, request_health_check
 from claim_check.runtime import PerProcess
 
 _FIX: Final = "write through tx"
@@ -27,7 +33,7 @@ def begin_message() -> set[object]:
     """Prepare the connections for a handler, and return the ``atomic()`` blocks that are already open."""
     own = _connections_of_this_thread()
     _request_health_checks(own)
-    return {block for connection in own for block in connection.atomic_blocks}
+    return {block for connection in own for block in open_atomic_blocks(connection)}
 
 
 def _connections_of_this_thread() -> list[Any]:
@@ -48,7 +54,7 @@ def close_connections(*, only_pooled: bool) -> None:
 
 
 def _request_health_checks(own: list[Any]) -> None:
-    """Have Django test a connection before its next query, and replace it if the server has closed it.
+    """Have Django test this thread's connections before their next query, and any other that has had an error.
 
     Django's ``close_old_connections`` isn't used, because with Django's default settings it closes healthy connections
     too.
@@ -56,11 +62,10 @@ def _request_health_checks(own: list[Any]) -> None:
     for connection in own:
         _watch(connection)
     with _lock.get():
-        failed = [connection for connection in _connections if connection.errors_occurred]
+        failed = [connection for connection in _connections if has_had_errors(connection)]
     for connection in (*own, *failed):
         if connection.autocommit and not connection.in_atomic_block:
-            connection.health_check_enabled = True
-            connection.health_check_done = False
+            request_health_check(connection)
 
 
 @cache
@@ -80,10 +85,10 @@ def _watch(connection: Any, **_signal: object) -> None:
 
 
 def _execute(execute: Callable[..., object], statement: object, values: object, *rest: Any) -> object:
-    if handling := current_handling():
+    if handler := watched_handler():
         _many, context = rest
         connection = context["connection"]
         if not (connection.vendor == "sqlite" and connection.is_in_memory_db()):
             check_write(statement, values, "Django's ORM", _FIX)
-            note_in_batch(statement, lambda: not handling.earlier_blocks.issuperset(connection.atomic_blocks))
+            note_in_batch(statement, lambda: not handler.earlier_blocks.issuperset(open_atomic_blocks(connection)))
     return execute(statement, values, *rest)

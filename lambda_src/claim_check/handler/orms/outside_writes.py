@@ -1,8 +1,16 @@
 """Rejects a handler's writes on an ORM's own connection.
 
-They're outside the handler's transaction, so they would be repeated after a crash. In a load, they can be lost too, if
-they're committed later than their batch. The statements are reported by `handler.orms.django_connections` and
-`handler.orms.sqlalchemy_engines`.
+::
+
+    def handle(message):
+        order = message.json()
+        Payment.objects.create(cents=order["cents"])  # Django commits this at once
+        notify_bank(order)  # if this fails, the retry creates a second payment
+
+Such a write is allowed inside `safe_to_repeat`, or once a statement has used ``message.effect_token``. A load's
+``apply`` must also commit it before returning, because the load moves past its batch regardless.
+
+`django_connections` and `sqlalchemy_engines` report the statements. Tested in tests/stores/test_sql_applications.py.
 """
 
 import inspect
@@ -33,7 +41,7 @@ _UNCOMMITTED: Final = (
 )
 
 
-class Handling:
+class WatchedHandler:
     """Tracks whether a handler may write through an ORM outside its transaction, for one message.
 
     ``effect_token`` is `Message.effect_token`, an idempotency key that is the same on every delivery of the event. Once
@@ -42,12 +50,12 @@ class Handling:
 
     def __init__(self, effect_token: str, earlier_blocks: set[object]) -> None:
         self.effect_token = effect_token
-        self.is_guarded = False
+        self.has_used_token = False
         self.earlier_blocks = earlier_blocks
         """Django's ``atomic()`` blocks that were open before the handler began, such as a test fixture's."""
 
 
-_handling: Final[ContextVar[Handling | None]] = ContextVar("the message of a handler", default=None)
+_watched: Final[ContextVar[WatchedHandler | None]] = ContextVar("the message of a handler", default=None)
 
 _batch_writes: Final[ContextVar[list[Callable[[], bool]] | None]] = ContextVar("the writes of a batch", default=None)
 """For each ORM write that a load's ``apply`` has made, a function that says whether it's still uncommitted."""
@@ -94,20 +102,20 @@ class SafeToRepeat:
         return cast("Function", wraps(function)(call_async if inspect.iscoroutinefunction(function) else call))
 
 
-def current_handling() -> Handling | None:
-    return _handling.get()
+def watched_handler() -> WatchedHandler | None:
+    return _watched.get()
 
 
 @contextmanager
 def watching_handler(effect_token: str | None, earlier_blocks: set[object]) -> Iterator[None]:
     """Reject the block's writes outside its transaction, unless ``effect_token`` is None."""
-    token = _handling.set(None if effect_token is None else Handling(effect_token, earlier_blocks))
+    token = _watched.set(None if effect_token is None else WatchedHandler(effect_token, earlier_blocks))
     outer_blocks = _repeatable_blocks.set(frozenset())  # a block around a worker or a test doesn't cover its messages
     try:
         yield
     finally:
         _repeatable_blocks.reset(outer_blocks)
-        _handling.reset(token)
+        _watched.reset(token)
 
 
 @contextmanager
@@ -126,17 +134,19 @@ def watching_batch() -> Iterator[None]:
 
 
 def note_in_batch(statement: object, is_uncommitted: Callable[[], bool]) -> None:
+    """If a statement is a write in a load's batch, have `watching_batch` check that it gets committed."""
     writes = _batch_writes.get()
     if writes is not None and re.match(_WRITE, str(statement)):
         writes.append(is_uncommitted)
 
 
 def check_write(statement: object, values: object, library: str, fix: str) -> None:
-    handling = _handling.get()
-    if handling is None or handling.is_guarded:
+    """Refuse a statement that's about to run on an ORM's own connection, if a retry would repeat its write."""
+    handler = _watched.get()
+    if handler is None or handler.has_used_token:
         return
-    handling.is_guarded = _contains(values, handling.effect_token)
-    if not handling.is_guarded and not _repeatable_blocks.get() and re.match(_WRITE, str(statement)):
+    handler.has_used_token = _contains(values, handler.effect_token)
+    if not handler.has_used_token and not _repeatable_blocks.get() and re.match(_WRITE, str(statement)):
         refuse(InvalidSetting(_OUTSIDE.format(library, fix)))
 
 

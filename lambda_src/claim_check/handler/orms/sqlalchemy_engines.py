@@ -1,6 +1,14 @@
-"""Watches the statements of the application's own SQLAlchemy engines, which don't use ``tx.join``.
+"""Reports the statements of the application's own SQLAlchemy engines to `outside_writes`.
 
-Import this module only if the application has imported SQLAlchemy.
+::
+
+    engine = create_engine(DATABASE_URL)  # without creator=tx.join, it has a transaction of its own
+
+    def handle(message):
+        with engine.begin() as connection:
+            connection.execute(text("INSERT INTO payments VALUES (100)"))  # a retry would insert it again
+
+Import this module only if the application has imported SQLAlchemy. Tested in tests/stores/test_sql_applications.py.
 """
 
 import threading
@@ -8,7 +16,7 @@ from functools import cache
 from typing import Any, Final
 from weakref import WeakSet
 
-from claim_check.handler.orms.outside_writes import check_write, current_handling, note_in_batch
+from claim_check.handler.orms.outside_writes import check_write, note_in_batch, watched_handler
 from claim_check.runtime import PerProcess
 
 _FIX: Final = "create the engine with creator=tx.join"
@@ -35,7 +43,7 @@ def _listen_once() -> None:
 
 
 def _begin(connection: Any) -> None:
-    if current_handling() is None:
+    if watched_handler() is None:
         _begun_by_handlers.discard(connection)
     else:
         _begun_by_handlers.add(connection)

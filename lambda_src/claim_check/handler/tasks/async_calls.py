@@ -1,18 +1,28 @@
-"""Runs one call of an async function on the process's event loop, and ends the call's tasks with it."""
+"""Runs one call of an async handler, and prevents the commit if the call leaves a task behind.
+
+::
+
+    async def handle(message, tx):
+        order = message.json()
+        asyncio.create_task(notify_warehouse(order))  # nobody awaits it, so it could fail or hang unnoticed
+        tx.put(ORDERS, order)
+
+After the handler returns, its tasks get `GRACE_SECONDS` to finish. The attempt fails if one is still busy then, or has
+raised an error that nobody read. Whatever the outcome, the handler's remaining tasks are canceled.
+
+Tested in tests/unit/handler/tasks/test_async_calls.py.
+"""
 
 import asyncio
-import inspect
 import threading
-from collections import deque
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from types import FrameType
-from typing import Any, Final
-from weakref import WeakKeyDictionary
+from typing import Final
 
 from claim_check.errors import DeadlineExceeded, InvalidSetting
 from claim_check.handler.tasks.returned_futures import pending_tasks_in
-from claim_check.handler.tasks.shared_loop import BLOCKED_SECONDS, CLOSING, Borrower, is_task
+from claim_check.handler.tasks.shared_loop import BLOCKED_SECONDS, CLOSING, Borrower
+from claim_check.handler.tasks.started_work import StartedWork
 from claim_check.handler.unit_of_work import refuse
 from claim_check.runtime import Deadline
 from claim_check.telemetry.own_code import OwnCode
@@ -23,9 +33,7 @@ _WAKE_SECONDS: Final = 0.1
 GRACE_SECONDS: Final = 5
 """How long a handler's tasks can go on after it has returned."""
 
-_ONLY_WAITING: Final = frozenset({"asyncio.futures", "asyncio.locks", "asyncio.queues", "asyncio.tasks"})
-
-_OF_ANOTHER_LOOP: Final = (
+_SIGNS_OF_ANOTHER_LOOP: Final = (
     "is bound to a different event loop",
     "attached to a different loop",
     "on an event loop other than the current one",
@@ -38,10 +46,6 @@ _PENDING_TASK: Final = (
     f"the task {{}} was still pending {GRACE_SECONDS} seconds after an async handler returned, so nothing was "
     "committed. Fix: await the task, with asyncio.TaskGroup or gather(..., return_exceptions=True), or cancel it if "
     "its work isn't needed. If it's meant to outlive the message, pass context=contextvars.Context() to create_task"
-)
-_UNREAD_FAILURE: Final = (
-    "a task failed with this error, and the handler never read it, so nothing was committed. Fix: await each task, "
-    "for example with asyncio.TaskGroup, and catch the errors that you expect"
 )
 _OTHER_LOOP: Final = (
     "an async handler used a client, pool, or lock that belongs to another event loop, such as one that was created "
@@ -74,14 +78,14 @@ def run(awaitable: Awaitable[object], handler: Callable[..., object], deadline: 
 def _is_of_another_loop(error: BaseException) -> bool:
     if isinstance(error, ExceptionGroup):
         return all(map(_is_of_another_loop, error.exceptions))
-    return type(error) is RuntimeError and any(text in str(error) for text in _OF_ANOTHER_LOOP)
+    return type(error) is RuntimeError and any(text in str(error) for text in _SIGNS_OF_ANOTHER_LOOP)
 
 
 class _Call:
     """One call of an async function."""
 
     def __init__(self, own_code: OwnCode, deadline: Deadline | None) -> None:
-        self._work = _Work(own_code)
+        self._work = StartedWork(own_code)
         self._borrower = Borrower(self._work)
         self._deadline = deadline
         self._timer: asyncio.TimerHandle | None = None
@@ -125,7 +129,7 @@ class _Call:
         """Poll, because a library's task doesn't end when it returns from the application's callback."""
         loop = self._borrower.loop
         end = loop.time() + GRACE_SECONDS
-        self._work.excuse_canceled()
+        self._work.ignore_errors_of_canceled_tasks()
         while (tasks := self._work.busy_tasks()) and loop.time() < end:
             await asyncio.wait(tasks, timeout=_WAKE_SECONDS)
         self._unfinished = list(tasks.values())
@@ -150,123 +154,3 @@ class _Call:
             self._borrower.executor = None
             with ThreadPoolExecutor(1) as waiter:
                 await self._borrower.loop.run_in_executor(waiter, executor.shutdown)
-
-
-class _Work:
-    """A call's tasks, and the futures of its executors.
-
-    They're the application's own if it started them, or if a library started them with the application's coroutine.
-    Those that a library starts for itself, such as a connection pool's workers, outlive the call.
-    """
-
-    def __init__(self, own_code: OwnCode) -> None:
-        self.main: asyncio.Task[Any] | None = None
-        self._own_code = own_code
-        self._is_own = WeakKeyDictionary[asyncio.Future[Any], bool]()
-        self._running: dict[asyncio.Future[Any], object] = {}
-        """The application's unfinished work, with the coroutine of each task."""
-        self._failed: deque[asyncio.Future[Any]] = deque()
-        self._discarded_errors: list[BaseException] = []
-        self._excused: set[asyncio.Future[Any]] = set()
-
-    def note_step(self, task: asyncio.Task[Any]) -> None:
-        if task not in self._is_own:  # it may have been created without the loop's `create_task`
-            self.note_start(task, task.get_coro(), is_own=self.is_starting_own(task.get_coro()))
-
-    def is_starting_own(self, coroutine: object) -> bool:
-        return self._is_called_by_application() or self._has_own_code(coroutine)
-
-    def note_start(self, work: asyncio.Future[Any], coroutine: object, *, is_own: bool) -> None:
-        if self._running.pop(work, None):  # `note_step` saw it first, from inside any task factory
-            work.remove_done_callback(self._note_end)
-        self._is_own[work] = is_own
-        if is_own:
-            self._running[work] = coroutine
-            work.add_done_callback(self._note_end)
-
-    def _is_called_by_application(self) -> bool:
-        """Look at the caller of asyncio. If its task is all asyncio's, as with ``wait_for``, that task decides."""
-        task = asyncio.current_task() if asyncio._get_running_loop() else None  # noqa: SLF001 - asyncio exports it for other loops
-        start_of_own_task = getattr(self._running.get(task), "cr_frame", None) if task else None
-        frame = inspect.currentframe()
-        while frame and _module_of(frame).startswith(("asyncio.", __name__, Borrower.__module__)):
-            if frame is start_of_own_task:
-                return True
-            frame = frame.f_back
-        return frame is not None and self._own_code.has(frame)
-
-    def _note_end(self, work: asyncio.Future[Any]) -> None:
-        self._running.pop(work, None)
-        if _has_unread_error(work):
-            while self._failed and not _has_unread_error(self._failed[0]):  # tracebacks can hold a lot of memory
-                self._failed.popleft()
-            self._failed.append(work)
-
-    def note_unread(self, error: BaseException) -> None:
-        """Notice a ``gather`` or ``shield`` that nobody awaited, which has read the error of its task."""
-        ended = (work for work in self._everything() if self._is_own[work] and work.done() and not work.cancelled())
-        if any(not _has_unread_error(work) and work.exception() is error for work in ended):
-            self._discarded_errors.append(error)
-
-    def runs_application(self, task: asyncio.Task[Any]) -> bool:
-        return task is self.main or self._is_own[task] or self._has_own_code(task.get_coro())
-
-    def _has_own_code(self, coroutine: object) -> bool:
-        return any(frame and self._own_code.has(frame) for frame in _frames_of(coroutine))
-
-    def _everything(self) -> list[asyncio.Future[Any]]:
-        """Take a snapshot, because a finalizer can call `note_unread` on any thread."""
-        return [work for reference in self._is_own.keyrefs() if (work := reference()) is not None]
-
-    def _pending_tasks(self) -> list[asyncio.Task[Any]]:
-        current = asyncio.current_task()
-        return [work for work in self._everything() if is_task(work) and not work.done() and work is not current]
-
-    def busy_tasks(self) -> dict[asyncio.Task[Any], str]:
-        """Name the tasks that are doing the application's work, rather than only waiting or being canceled."""
-        busy = {}
-        for task in self._pending_tasks():
-            if not task.cancelling() and self.runs_application(task):
-                coroutine = self._running.get(task) or task.get_coro()
-                if not all(frame and _module_of(frame) in _ONLY_WAITING for frame in _frames_of(coroutine)):
-                    busy[task] = getattr(coroutine, "__qualname__", "?")
-        return busy
-
-    def excuse_canceled(self) -> None:
-        """Ignore any errors of the tasks that are being canceled, because the handler doesn't need their work."""
-        self._excused = {task for task in self._pending_tasks() if task.cancelling()}
-
-    def tasks_to_end(self) -> list[asyncio.Task[Any]]:
-        return [task for task in self._pending_tasks() if self._is_own[task] or task.get_name() == CLOSING]
-
-    def unread_errors(self) -> list[BaseException]:
-        failed = [work for work in (*self._failed, *self._running) if work not in self._excused]
-        errors = [error for work in failed if _has_unread_error(work) and (error := work.exception())]
-        errors += self._discarded_errors
-        for error in errors:
-            if _UNREAD_FAILURE not in getattr(error, "__notes__", ()):
-                error.add_note(_UNREAD_FAILURE)
-        return errors
-
-
-def _has_unread_error(work: asyncio.Future[Any]) -> bool:
-    return work._log_traceback  # noqa: SLF001 - asyncio has no public way to tell
-
-
-def _module_of(frame: FrameType) -> str:
-    return str(frame.f_globals.get("__name__"))
-
-
-def _frames_of(coroutine: object) -> Iterator[FrameType | None]:
-    """Yield the frames of a coroutine, and of those that it awaits or, if it hasn't started, was given.
-
-    None stands for work that has no frame, such as aiohttp's request.
-    """
-    awaitables = [coroutine]
-    for awaitable in awaitables:
-        if frame := getattr(awaitable, "cr_frame", None) or getattr(awaitable, "gi_frame", None):
-            yield frame
-            awaited = getattr(awaitable, "cr_await", None) or getattr(awaitable, "gi_yieldfrom", None)
-            awaitables += [awaited] if awaited else filter(inspect.isawaitable, frame.f_locals.values())
-        elif not asyncio.isfuture(awaitable) and type(awaitable).__name__ != "FutureIter":
-            yield None

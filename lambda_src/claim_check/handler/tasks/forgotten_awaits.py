@@ -1,20 +1,25 @@
-"""Fails the commit after a statement such as ``save(tx)``, where ``save`` is an async function and so never runs.
+"""Prevents the commit if a handler passes ``tx`` to an async function without awaiting it.
 
-Python reports a coroutine that's dropped unstarted only by calling a private function in `warnings`, which this wraps.
+::
+
+    async def save(tx):
+        tx.put(ORDERS, {"id": "1"})
+
+    def handle(message, tx):
+        save(tx)  # never runs, so the message would complete without its order
+
+Tested in tests/unit/handler/tasks/test_forgotten_awaits.py.
 """
 
-import sys
-import warnings
 from contextlib import suppress
 from functools import cache
 from types import CoroutineType, FrameType
 from typing import Any, Final
-lazy from opcode import opname
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.unit_of_work import is_current_tx, refuse
+from claim_check.private_apis.dropped_coroutines import arguments_of, is_discarding_result_of_call, when_dropped
 
-_HOOK: Final = "_warn_unawaited_coroutine"
 _NOT_AWAITED: Final = (
     "the async function {} was called without await, so it never ran, and nothing was committed. Fix: await it, in a "
     "function that's async too"
@@ -23,22 +28,11 @@ _NOT_AWAITED: Final = (
 
 @cache
 def watch_for_forgotten_awaits() -> None:
-    warn = getattr(warnings, _HOOK)
-
-    def refuse_and_warn(coroutine: CoroutineType[Any, Any, Any]) -> None:
-        if _takes_current_transaction(coroutine.cr_frame) and _discards_result_of_call(sys._getframe(1)):  # noqa: SLF001 - documented
-            with suppress(InvalidSetting):
-                refuse(InvalidSetting(_NOT_AWAITED.format(coroutine.__qualname__)))
-        warn(coroutine)
-
-    setattr(warnings, _HOOK, refuse_and_warn)
+    when_dropped(_refuse_if_forgotten)
 
 
-def _takes_current_transaction(frame: FrameType | None) -> bool:
-    return frame is not None and any(map(is_current_tx, frame.f_locals.values()))
-
-
-def _discards_result_of_call(frame: FrameType) -> bool:
-    """Tell such a statement from right code that drops a coroutine, as a task does that's canceled in time."""
-    names = [opname[code] for code in frame.f_code.co_code[: frame.f_lasti + 1 : 2] if opname[code] != "CACHE"]
-    return names[-1] == "POP_TOP" and names[-2].startswith("CALL")
+def _refuse_if_forgotten(coroutine: CoroutineType[Any, Any, Any], dropped_by: FrameType) -> None:
+    """Correct code drops coroutines too, as a task does that's canceled before it starts, but not in a bare call."""
+    if any(map(is_current_tx, arguments_of(coroutine))) and is_discarding_result_of_call(dropped_by):
+        with suppress(InvalidSetting):  # a finalizer can't raise, but the recorded refusal prevents the commit
+            refuse(InvalidSetting(_NOT_AWAITED.format(coroutine.__qualname__)))

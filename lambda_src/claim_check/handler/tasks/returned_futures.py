@@ -1,15 +1,28 @@
-"""Finds the futures, tasks, and coroutines in what a handler returns, and waits for the futures."""
+"""Waits for the futures that a handler returns, and fails the attempt if one of them fails.
+
+::
+
+    pool = ThreadPoolExecutor()
+
+    def handle(message, tx):
+        orders = message.json()
+        return [pool.submit(tx.put, ORDERS, order) for order in orders]  # the commit would miss the slower ones
+
+They're found at any depth of lists, dicts, and other futures' results, and in what ``pool.map`` returns.
+
+Tested in tests/unit/handler/tasks/test_returned_futures.py.
+"""
 
 import inspect
 import sys
 from collections import deque
 from collections.abc import KeysView, Sequence, ValuesView
 from contextlib import suppress
-from types import GeneratorType
 from typing import Any, Final, TypeGuard
 lazy from concurrent.futures import CancelledError, Future
 
 from claim_check.errors import InvalidSetting
+from claim_check.private_apis.executor_maps import inputs_of_full_buffer, iterates_futures, variables_of
 lazy from claim_check.runtime import Deadline
 
 _WAKE_SECONDS: Final = 0.1
@@ -39,19 +52,7 @@ def _is_task(value: object) -> bool:
     return is_asyncio_future is not None and is_asyncio_future(value)
 
 
-def _iterates_futures(value: object) -> TypeGuard[GeneratorType[Any, Any, Any]]:
-    """Recognize what ``pool.map`` or ``as_completed`` returns, unless it has been read to its end."""
-    frame = value.gi_frame if isinstance(value, GeneratorType) else None
-    return frame is not None and frame.f_globals.get("__package__") == "concurrent.futures"
-
-
-def _inputs_of_full_buffer(variables: dict[str, Any]) -> list[zip[Any]]:
-    """Find a ``pool.map``'s inputs. If its buffer has room, they have ended, and their file may be closed by now."""
-    is_full = "buffersize" in variables and variables["buffersize"] == len(variables.get("fs", ()))
-    return [inputs for inputs in variables.values() if is_full and type(inputs) is zip]
-
-
-def _work_in(result: object, *, in_iterators: bool = True) -> list[Any]:
+def _unfinished_in(result: object, *, in_iterators: bool = True) -> list[Any]:
     """Find the unstarted coroutines, pending or failed futures and tasks, and unread inputs of maps in a result."""
     work: list[Any] = []
     seen: set[int] = set()
@@ -65,10 +66,10 @@ def _work_in(result: object, *, in_iterators: bool = True) -> list[Any]:
             values += [*value, *value.values()]
         elif isinstance(value, _COLLECTIONS):
             values.extend(value)
-        elif in_iterators and _iterates_futures(value):  # iterating would ignore the deadline, and use up the results
-            variables = inspect.getgeneratorlocals(value)
+        elif in_iterators and iterates_futures(value):  # iterating would ignore the deadline, and use up the results
+            variables = variables_of(value)
             values.extend(variables.values())
-            work += _inputs_of_full_buffer(variables)
+            work += inputs_of_full_buffer(variables)
         elif inspect.iscoroutine(value) and inspect.getcoroutinestate(value) == inspect.CORO_CREATED:
             work.append(value)
         elif is_future(value) or _is_task(value):
@@ -81,7 +82,7 @@ def _work_in(result: object, *, in_iterators: bool = True) -> list[Any]:
 
 def pending_tasks_in(result: object) -> list[Any]:
     """Return the asyncio tasks and futures that haven't finished."""
-    return [work for work in _work_in(result) if _is_task(work) and not work.done()]
+    return [work for work in _unfinished_in(result) if _is_task(work) and not work.done()]
 
 
 def wait_for_futures_in(result: object, deadline: Deadline | None, *, in_iterators: bool = True) -> list[Any]:
@@ -91,11 +92,11 @@ def wait_for_futures_in(result: object, deadline: Deadline | None, *, in_iterato
         Exception: The error of the first future or task that failed.
         InvalidSetting: A ``pool.map`` has inputs that it never submitted.
     """
-    work = _work_in(result, in_iterators=in_iterators)
+    work = _unfinished_in(result, in_iterators=in_iterators)
     while futures := list(filter(is_future, work)):
         _wait(futures, deadline)
         _raise_first_failure(futures)
-        work = _work_in(result, in_iterators=in_iterators)
+        work = _unfinished_in(result, in_iterators=in_iterators)
     _raise_first_failure([task for task in work if _is_task(task) and task.done()])
     if work and any(next(inputs, None) for inputs in work if type(inputs) is zip):
         raise InvalidSetting(_NOT_SUBMITTED)

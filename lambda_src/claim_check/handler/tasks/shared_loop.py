@@ -1,19 +1,29 @@
-"""The process's one event loop, which outlives its messages, so that clients and locks at module level keep working.
+"""The process's one event loop. It outlives its messages, so that clients and locks at module level keep working.
 
-The loop has a thread of its own for I/O and timers. But each step of a handler's task, from one ``await`` to the next,
-runs on the thread that called the handler, while the loop waits. So signals, SQLite, and thread-local state work as in
-a synchronous handler, and asyncio still runs one callback at a time, in its usual order.
+::
+
+    lock = asyncio.Lock()  # with a loop for each message, this would fail as soon as two of them had to wait for it
+
+    async def handle(message):
+        async with lock:
+            await post(message.json())
+
+The loop has a thread of its own for I/O and timers. But each *step* of a handler's task, from one ``await`` to the
+next, runs on the thread that called the handler. That thread *borrows* the loop, which waits until it's given back. So
+signals, SQLite, and thread-local state work as in a synchronous handler, and asyncio still runs one callback at a
+time, in its usual order.
 
 A step that blocks stalls the other messages, and would deadlock if it waited for one of them. So the loop goes on while
 the step is in a `blocking_call`, which touches nothing of asyncio's. As a last resort, the loop also goes on after any
 other code has blocked it for `BLOCKED_SECONDS`. The rest of that step then races with the loop, and its next wait could
 miss a wake-up, so its call fails instead of waiting.
+
+Tested in tests/unit/handler/tasks/test_shared_loop.py.
 """
 
 import asyncio
 import sys
 import threading
-from _asyncio import Task as _NativeTask
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from concurrent.futures import Executor, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
@@ -26,8 +36,16 @@ from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeGuard
 from claim_check.errors import InvalidSetting
 from claim_check.handler.savepoints import inside_current_savepoints
 from claim_check.handler.unit_of_work import refuse
+from claim_check.private_apis.asyncio_internals import (
+    NativeTask,
+    enter_task,
+    is_nest_asyncio_applied,
+    leave_task,
+    running_loop,
+    set_running_loop,
+)
+from claim_check.private_apis.call_stacks import stack_of
 from claim_check.runtime import PerProcess, this_thread
-from claim_check.telemetry.frames import stack_of
 
 if sys.platform == "win32":
     from asyncio import ProactorEventLoop as _PlatformLoop
@@ -37,9 +55,10 @@ else:
 THREAD_NAME: Final = "claim-check-event-loop"
 
 CLOSING: Final = "closing an async generator"
-"""The name of the tasks that do so."""
+"""The name of the tasks that close a handler's abandoned async generators. They're awaited, but never canceled."""
 
 BLOCKED_SECONDS: Final = 10
+"""How long a step may keep the loop from other messages."""
 
 _CHECK_SECONDS: Final = 0.05
 """A step keeps the loop for at least this long, so that it can make a quick call while it holds a threading lock."""
@@ -71,6 +90,8 @@ class Observer(Protocol):
 
 
 class _Step(NamedTuple):
+    """A task's code from one ``await`` to the next."""
+
     task: asyncio.Task[Any]
     run: Callable[[], object]
 
@@ -79,6 +100,8 @@ _owner: Final[ContextVar[Borrower | None]] = ContextVar("the call that a task be
 
 
 class _Loop(_PlatformLoop):
+    """An event loop that hands each step of a call's tasks to that call's `Borrower`."""
+
     _nest_patched = True  # or nest_asyncio would replace this class's methods
 
     def __init__(self) -> None:
@@ -103,10 +126,10 @@ class _Loop(_PlatformLoop):
         """Report a task from here, because a task factory hides both its creator and its coroutine."""
         owner = self._owner_in(options.get("context"))
         is_own = owner is not None and owner.observer.is_starting_own(coro)  # before an eager task begins to run
-        if asyncio.Task is _NativeTask or self.get_task_factory():
+        if asyncio.Task is NativeTask or self.get_task_factory():
             task = super().create_task(coro, **options)
         else:  # `asyncio.current_task` doesn't find nest_asyncio's tasks
-            task = _NativeTask(coro, loop=self, **options)
+            task = NativeTask(coro, loop=self, **options)
         if owner is not None:
             owner.observer.note_start(task, coro, is_own=is_own)
         return task
@@ -137,7 +160,7 @@ class _Loop(_PlatformLoop):
         return future
 
     def run_until_complete(self, future: object) -> NoReturn:  # noqa: ARG002 - asyncio's signature
-        if hasattr(asyncio, "_nest_patched"):
+        if is_nest_asyncio_applied():
             refuse(InvalidSetting(_NESTED_RUN))
         raise RuntimeError("This event loop is already running")  # libraries catch this, and fall back to a thread
 
@@ -171,7 +194,7 @@ def _wait_for_loop() -> None:
         borrower.take_back()
 
 
-def _lacked_loop(task: asyncio.Task[Any]) -> bool:
+def _failed_without_loop(task: asyncio.Task[Any]) -> bool:
     """Whether a task has ended as it does if ``asyncio.timeout``, for example, finds no current task."""
     return not task.cancelled() and type(task.exception()) is RuntimeError
 
@@ -201,10 +224,10 @@ class Borrower:
         self._postponed: list[_Step] = []
         self._step: _Step | None = None
         self._has_loop = threading.Event()
-        self._has_asked = False
-        self._is_wanted = False
+        self._has_asked_for_loop = False
+        self._is_loop_wanted = False
         self._blocking_calls = 0
-        self._lost_at: TracebackType | None = None
+        self._lost_loop_at: TracebackType | None = None
         self._given_back = threading.Semaphore(0)
         self._interrupted_task: asyncio.Task[Any] | None = None
         self._lock = threading.RLock()
@@ -237,7 +260,7 @@ class Borrower:
         """Suspend any task that this thread is running, such as an async handler that called ``tx.load``."""
         with ExitStack() as undo:
             state = this_thread.get()
-            outer_loop = asyncio._get_running_loop()  # noqa: SLF001 - asyncio exports these for other loops
+            outer_loop = running_loop()
             if outer := state.borrower:
                 outer.take_back()
                 outer.give_back()
@@ -245,15 +268,16 @@ class Borrower:
                 undo.callback(setattr, state, "borrower", outer)
                 state.borrower = None
             elif outer_loop and (task := asyncio.current_task()):
-                asyncio._leave_task(outer_loop, task)  # noqa: SLF001 - likewise
-                undo.callback(asyncio._enter_task, outer_loop, task)  # noqa: SLF001 - likewise
-            undo.callback(asyncio._set_running_loop, outer_loop)  # noqa: SLF001 - likewise
-            asyncio._set_running_loop(self.loop)  # noqa: SLF001 - likewise
+                leave_task(outer_loop, task)
+                undo.callback(enter_task, outer_loop, task)
+            undo.callback(set_running_loop, outer_loop)
+            set_running_loop(self.loop)
             undo.callback(sys.set_asyncgen_hooks, *sys.get_asyncgen_hooks())
             sys.set_asyncgen_hooks(None, self.loop.close_generator)
             yield
 
     def _run(self, step: _Step) -> None:
+        """On the borrower's thread, run a step, and then let the loop go on."""
         state = this_thread.get()
         try:
             state.borrower = self
@@ -262,9 +286,9 @@ class Borrower:
             with self._lock:
                 self._interrupted_task = None
             self.take_back()
-            if self._lost_at and (not step.task.done() or _lacked_loop(step.task)):
-                self.blocked_at = self.blocked_at or self._lost_at
-            self._lost_at = None
+            if self._lost_loop_at and (not step.task.done() or _failed_without_loop(step.task)):
+                self.blocked_at = self.blocked_at or self._lost_loop_at
+            self._lost_loop_at = None
             while self._postponed:
                 self.loop.call_soon(self.dispatch, self._postponed.pop(0))
             state.borrower = None
@@ -282,7 +306,8 @@ class Borrower:
             self._lend(step)
 
     def _lend(self, step: _Step | None = None) -> None:
-        self._is_wanted = False
+        """On the loop's thread, wait while the borrower has the loop. Take it away if it blocks other messages."""
+        self._is_loop_wanted = False
         self._has_loop.set()
         if step:
             self._steps.put(step)
@@ -291,11 +316,11 @@ class Borrower:
             if self.loop.is_shared:
                 checks += 1
                 with self._lock:
-                    self._is_wanted = True
+                    self._is_loop_wanted = True
                     if self._blocking_calls:
                         self.give_back()
                     elif checks * _CHECK_SECONDS >= BLOCKED_SECONDS and self._is_inside_task():
-                        self._lost_at = stack_of(self.thread)
+                        self._lost_loop_at = stack_of(self.thread)
                         self.give_back()
 
     def _is_inside_task(self) -> bool:
@@ -308,7 +333,7 @@ class Borrower:
         """Let the loop go on during this block, if other messages have been waiting for it."""
         try:
             self._blocking_calls += 1
-            if self._is_wanted:
+            if self._is_loop_wanted:
                 self.give_back()
             yield
         finally:
@@ -324,9 +349,9 @@ class Borrower:
                 return
             if task := asyncio.current_task(self.loop):
                 with suppress(RuntimeError):  # the step has just ended
-                    asyncio._leave_task(self.loop, task)  # noqa: SLF001 - asyncio exports it for other loops
+                    leave_task(self.loop, task)
                     self._interrupted_task = task
-            self._has_asked = False
+            self._has_asked_for_loop = False
             self._has_loop.clear()
             self._given_back.release()
 
@@ -335,11 +360,11 @@ class Borrower:
         with self._lock:
             if self._has_loop.is_set():
                 return
-        if not self._has_asked:  # a signal's handler may have interrupted the wait
-            self._has_asked = True
+        if not self._has_asked_for_loop:  # a signal's handler may have interrupted the wait
+            self._has_asked_for_loop = True
             self.loop.call_soon_threadsafe(self._lend)
         self._has_loop.wait()
         with self._lock:
             task, self._interrupted_task = self._interrupted_task, None
             if task:
-                asyncio._enter_task(self.loop, task)  # noqa: SLF001 - asyncio exports it for other loops
+                enter_task(self.loop, task)
