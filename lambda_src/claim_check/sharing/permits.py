@@ -82,7 +82,7 @@ class Permits:
     ) -> None:
         self.settings = settings
         self.total = Amount(settings.memory_budget_bytes - read_ahead, settings.temp_budget_bytes)
-        self.line = PerProcess(lambda: Line(try_lock, is_for_one=settings.concurrency == 1))
+        self.line = PerProcess(lambda: Line(try_lock, has_one_message=settings.concurrency == 1))
         self._retained = allocator.RetainedMemory() if settings.one_message else None
         self._usage = PerProcess(_Usage)
 

@@ -123,7 +123,7 @@ class PostgresUnit(UnitOfWork):
             if self.call is not None:
                 self.state.before_write = partial(check_write, self)
                 self.state.must_give_way = self.call.turn.must_give_way
-                self.state.may_look_for_deadlock = self.call.turn.may_look_for_deadlock
+                self.state.may_check_for_deadlock = self.call.turn.may_check_for_deadlock
             self.state.after_reset_all = partial(self._restore_timeouts, self.state.connection)
             if isinstance(self.deadline, LeasedDeadline) and not self.database.dsql:
                 self.state.before_streaming = partial(self._lift_idle_timeout, self.state.connection)

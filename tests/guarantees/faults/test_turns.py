@@ -10,7 +10,7 @@ import pytest
 from claim_check import PermanentError
 from claim_check.handler.unit_of_work import unit_of
 from claim_check.inbox import HeldLease
-from claim_check.sharing import turns
+from claim_check.sharing import congestion
 from claim_check.spec.limits import MIB
 from claim_check.testing.clock import ManualClock
 from tests.support.busy_pool import busy_pool
@@ -36,14 +36,14 @@ def no_time_limits(monkeypatch):
         "MAX_CONGESTION_SECONDS",
         "MAX_CONGESTION_SECONDS_AFTER_DEADLOCK",
         "_CONGESTION_PER_LOSS",
-        "_TANGLED_CALLS",
+        "_MAX_WORK_TO_CANCEL",
     ):
-        monkeypatch.setattr(turns, name, 1000 * FOREVER)
+        monkeypatch.setattr(congestion, name, 1000 * FOREVER)
 
 
 @pytest.fixture
 def one_loss_is_enough(monkeypatch):
-    monkeypatch.setattr(turns, "_RECENT_CALLS", 1)
+    monkeypatch.setattr(congestion, "_RECENT_CALLS", 1)
     monkeypatch.setattr("claim_check.handler.call_loop._LOSSES_BEFORE_TURN", 1)
 
 
@@ -83,7 +83,7 @@ def in_a_pipeline(tx, article):
 
 
 @pytest.mark.parametrize("add_second", [plainly, skipping_errors, blaming_the_file, in_a_pipeline])
-def test_two_deadlocks_untangle_the_others_and_no_row_is_lost(database, url, pool, add_second):
+def test_two_deadlocks_release_the_others_and_no_row_is_lost(database, url, pool, add_second):
     """The messages form four deadlocks, and PostgreSQL looks for only two of them."""
     all_hold_a_row = Barrier(8, timeout=PATIENCE_SECONDS)
 
@@ -177,7 +177,7 @@ class Hanging:
 @pytest.mark.parametrize("others_are", ["in its process", "in another process"])
 @pytest.mark.usefixtures("one_loss_is_enough")
 def test_a_hung_handler_does_not_block_the_others(database, url, pool, monkeypatch, others_are):
-    monkeypatch.setattr(turns, "MIN_TURN_SECONDS", 0.3)
+    monkeypatch.setattr(congestion, "MIN_TURN_SECONDS", 0.3)
     handler = Hanging(3)
     with running(url, handler) as first, running(url, handler) as second:
         first.send_numbers([0])

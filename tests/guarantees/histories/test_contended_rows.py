@@ -8,7 +8,7 @@ from random import Random
 import psycopg
 import pytest
 
-from claim_check.sharing import turns
+from claim_check.sharing import congestion
 from claim_check.spec.limits import MIB
 from tests.support.contention import add, lose_a_deadlock, running, stock, turn_locks, url_with_empty_stock
 from tests.support.effort import effort
@@ -48,7 +48,7 @@ def handler_for(database, files, kinds):
 @pytest.mark.parametrize("seed", range(effort(20, sample=2)))
 def test_every_file_counts_once_and_no_conflict_costs_an_attempt(database, monkeypatch, seed):
     """Files are loaded whole or in batches, and share too little memory. Some are slow, or end a turn's connection."""
-    monkeypatch.setattr(turns, "MIN_TURN_SECONDS", 0.2)
+    monkeypatch.setattr(congestion, "MIN_TURN_SECONDS", 0.2)
     url = url_with_empty_stock(database)
     random = Random(seed)
     files = [random.sample(range(20), 6) for _ in range(PROCESSES * FILES)]
