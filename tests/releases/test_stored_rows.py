@@ -10,7 +10,7 @@ from claim_check.dynamodb.inbox import inbox_item, inbox_row
 from claim_check.inbox import InboxRow, Status
 from claim_check.spec.stored_formats import FORMER_INBOX_STATES
 from claim_check.spec.tables import is_inbox_row
-from claim_check.sql.database import columns, from_values, time_columns, to_values
+from claim_check.sql.row_values import columns, from_values, time_columns, to_values
 from tests.releases.recorded_samples import SAMPLES
 
 

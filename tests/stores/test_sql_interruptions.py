@@ -168,7 +168,7 @@ def test_a_transaction_is_retried_even_if_the_handler_catches_a_transient_databa
 @pytest.mark.parametrize("is_from_trigger, expected", [(False, (2, [1])), (True, (1, []))])
 def test_a_caught_io_error_is_retried_unless_a_trigger_raised_it(database, url, monkeypatch, is_from_trigger, expected):
     if not is_from_trigger:  # a test can't break the server's disk
-        monkeypatch.setattr("claim_check.sql.database.RAISE", "another function")
+        monkeypatch.setattr("claim_check.sql.failures.RAISE", "another function")
     result = run(lambda _, tx: skipping(tx, WRITE, "58030"), database=url, max_attempts=1)
     assert (result.attempts, written(database)) == expected
 

@@ -12,7 +12,8 @@ import psycopg
 
 from claim_check.errors import ConsumeError, DeadlineExceeded
 from claim_check.handler.commit import CommitUnavailable, Deadlock, TransactionConflict
-from claim_check.sql.database import CONFLICTS, Connection, code_of, is_lost, is_outage
+from claim_check.sql.database import Connection
+from claim_check.sql.failures import CONFLICTS, code_of, is_lost, is_outage
 
 _OVERDUE: Final = frozenset({"57014", "25P03", "25P04"})
 """The SQLSTATEs for a statement or transaction that timed out."""

@@ -6,7 +6,8 @@ from typing import Any, Final
 
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.outbox.rows import PORTION
-from claim_check.sql.database import Database, to_time
+from claim_check.sql.database import Database
+from claim_check.sql.row_values import to_time
 
 INDEX_EXISTS: Final = """
 SELECT 1 FROM pg_index WHERE indexrelid = to_regclass('claim_check.outbox_scheduled') AND indisvalid

@@ -9,7 +9,7 @@ from typing import Final
 from psycopg import errors
 
 from claim_check.errors import CommitFailed
-from claim_check.sql.database import RAISE, code_of
+from claim_check.sql.failures import RAISE, code_of
 from claim_check.sql.statements import changes_rows, is_plain_query, target_of
 
 _OF_STATEMENT: Final = (

@@ -19,7 +19,8 @@ from claim_check.handler.decorated_writes import check_write
 from claim_check.handler.unit_of_work import UnitOfWork, check_process
 from claim_check.private_apis.psycopg_statements import check_statement_hook
 from claim_check.runtime import Deadline, blocking_call
-from claim_check.sql.database import Connection, Database, code_of, is_outage, one_round_trip
+from claim_check.sql.database import Connection, Database, one_round_trip
+from claim_check.sql.failures import code_of, is_outage
 from claim_check.sql.handler_connection import CONSUMER_COMMITS, RETURNED, HandlerConnection, JoinedConnection
 from claim_check.sql.interruptions import error_for, is_conflict_or_timeout
 from claim_check.sql.sqlalchemy_sessions import Sessions

@@ -10,7 +10,7 @@ from claim_check.outbox.items import Group
 from claim_check.outbox.rows import OutboxRow
 from claim_check.reconciliation.payloads import CLASSES
 from claim_check.spec import tables
-from claim_check.sql.database import time_columns
+from claim_check.sql.row_values import time_columns
 from claim_check.webhooks.endpoints import Endpoint, HistoryEntry
 
 

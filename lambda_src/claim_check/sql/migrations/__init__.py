@@ -22,7 +22,8 @@ import psycopg
 from claim_check.errors import InvalidSetting, ReadRefused
 from claim_check.runtime import LONGEST_CALL_SECONDS, Retry, Runtime
 from claim_check.sql import indexes
-from claim_check.sql.database import Connection, Database, failure
+from claim_check.sql.database import Connection, Database
+from claim_check.sql.failures import failure
 
 _ONE_AT_A_TIME: Final = b"SELECT pg_advisory_xact_lock(hashtext('claim_check.migration'))"
 _VERSION: Final = b"SELECT max(version) FROM claim_check.migration"
