@@ -22,7 +22,7 @@ from claim_check.handler.decorated_writes import check_added, may_be_decorated
 from claim_check.handler.unit_of_work import UnitOfWork, find_unit
 from claim_check.private_apis.import_hooks import when_imported
 from claim_check.private_apis.orm_internals import creator_of, unflushed_deletions
-from claim_check.sql.handler_connection import JoinedConnection
+from claim_check.sql.joined_connection import JoinedConnection
 
 _used: Final[ContextVar[Sessions | None]] = ContextVar("sessions of a handler", default=None)
 

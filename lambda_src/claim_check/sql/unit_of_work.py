@@ -21,8 +21,9 @@ from claim_check.private_apis.psycopg_statements import check_statement_hook
 from claim_check.runtime import Deadline, blocking_call
 from claim_check.sql.database import Connection, Database, one_round_trip
 from claim_check.sql.failures import code_of, is_outage
-from claim_check.sql.handler_connection import CONSUMER_COMMITS, RETURNED, HandlerConnection, JoinedConnection
+from claim_check.sql.handler_connection import CONSUMER_COMMITS, RETURNED, HandlerConnection
 from claim_check.sql.interruptions import error_for, is_conflict_or_timeout
+from claim_check.sql.joined_connection import JoinedConnection
 from claim_check.sql.sqlalchemy_sessions import Sessions
 from claim_check.sql.transaction_state import TransactionState
 
@@ -123,8 +124,7 @@ class PostgresUnit(UnitOfWork):
             self.state.tally.items = self.batch_items
             if self.call is not None:
                 self.state.before_write = partial(check_write, self)
-                self.state.must_give_way = self.call.turn.must_give_way
-                self.state.may_check_for_deadlock = self.call.turn.may_check_for_deadlock
+                self.state.deadlocks.turn = self.call.turn
             self.state.after_reset_all = partial(self._restore_timeouts, self.state.connection)
             if isinstance(self.deadline, LeasedDeadline) and not self.database.dsql:
                 self.state.before_streaming = partial(self._lift_idle_timeout, self.state.connection)

@@ -32,8 +32,8 @@ def answers(monkeypatch):
         found.append(answer := lock_waits.may_wait_for_lock(*arguments, **options))
         return answer
 
-    monkeypatch.setattr("claim_check.sql.transaction_state.may_wait_for_lock", ask)
-    monkeypatch.setattr("claim_check.sql.handler_connection._STUCK_SECONDS", 0)
+    monkeypatch.setattr("claim_check.sql.deadlocks.may_wait_for_lock", ask)
+    monkeypatch.setattr("claim_check.sql.deadlocks._STUCK_SECONDS", 0)
     monkeypatch.setattr(lock_waits, "_ANSWER_SECONDS", PATIENCE_SECONDS)
     monkeypatch.setattr(Turn, "must_give_way", lambda _: True)
     return found
@@ -75,7 +75,7 @@ def test_behind_a_proxy_one_handlers_wait_is_not_mistaken_for_anothers(database,
         add(tx, 1)
         if not found:
             wait_for(lambda: database.execute(b"SELECT FROM pg_locks WHERE NOT granted"), "the other handler waits")
-            found.append(unit_of(tx).state.may_wait_for_lock())
+            found.append(unit_of(tx).state.deadlocks.may_wait_for_lock())
 
     with running(url, handle) as process:
         process.send_numbers(range(2))
@@ -138,7 +138,7 @@ def test_a_lone_message_that_only_waits_for_a_lock_is_not_canceled_and_keeps_no_
         looks.append(lock_waits.waits_for_deadlock(*arguments, **options))
         return looks[-1]
 
-    monkeypatch.setattr("claim_check.sql.transaction_state.waits_for_deadlock", look)
+    monkeypatch.setattr("claim_check.sql.deadlocks.waits_for_deadlock", look)
     monkeypatch.setattr(lock_waits, "_ANSWER_SECONDS", PATIENCE_SECONDS)
     with running(url, lambda _, tx, *__: add(tx, 1), one_message=True) as process, ThreadPoolExecutor(1) as pool:
         with psycopg.connect(url) as other:
