@@ -35,9 +35,9 @@ class JoinedConnection(HandlerConnection):
     __enter__: Any = psycopg.Connection.__enter__
     __exit__: Any = psycopg.Connection.__exit__
 
-    def _count_pending(self, change: int) -> None:
-        if self._state.savepoints:  # otherwise no block can undo the statement, here or on plain psycopg
-            super()._count_pending(change)
+    def _count_at_risk(self, change: int) -> None:
+        if self._state.blocks.depth:  # otherwise no block can undo the statement, here or on plain psycopg
+            super()._count_at_risk(change)
 
     def commit(self) -> None:
         self._first_uncommitted = None
@@ -50,7 +50,7 @@ class JoinedConnection(HandlerConnection):
         rollback would also undo the writes of the other connections. Libraries such as SQLAlchemy call ``rollback()``
         routinely, whenever they connect or close.
         """
-        if (self._has_uncommitted() or self._has_undone_others) and not self._state.returned:
+        if (self._has_uncommitted() or self._has_undone_others) and not self._state.has_handler_returned:
             self._state.failure = _NOT_COMMITTED
 
     def _has_uncommitted(self) -> bool:
@@ -62,7 +62,7 @@ class JoinedConnection(HandlerConnection):
         SQLAlchemy also rolls back to a savepoint when it closes a session that has left one open.
         """
         if writes is None:
-            self._has_undone_others |= self._state.writes > 0
+            self._has_undone_others |= self._state.activity.writes > 0
         else:
             self._has_undone_others |= any(write.connection is not self._identity for write in writes)
 

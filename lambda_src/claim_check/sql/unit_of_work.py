@@ -123,11 +123,11 @@ class PostgresUnit(UnitOfWork):
                 raise
             self.state.tally.items = self.batch_items
             if self.call is not None:
-                self.state.before_write = partial(check_write, self)
+                self.state.hooks.before_write = partial(check_write, self)
                 self.state.deadlocks.turn = self.call.turn
-            self.state.after_reset_all = partial(self._restore_timeouts, self.state.connection)
+            self.state.hooks.after_reset_all = partial(self._restore_timeouts, self.state.connection)
             if isinstance(self.deadline, LeasedDeadline) and not self.database.dsql:
-                self.state.before_streaming = partial(self._lift_idle_timeout, self.state.connection)
+                self.state.hooks.before_streaming = partial(self._lift_idle_timeout, self.state.connection)
         return self.state
 
     def _watching_outages(self, call: str) -> AbstractContextManager[None]:
@@ -222,7 +222,7 @@ class PostgresUnit(UnitOfWork):
         with self._taking:
             self.has_ended = True
             if self.state is not None:
-                self.state.returned = True
+                self.state.has_handler_returned = True
         return self
 
     def error_of_rejected_write(self, index: int) -> Exception:  # noqa: ARG002 - the commit fails as a whole
@@ -263,7 +263,7 @@ class PostgresUnit(UnitOfWork):
         """
         connection = state.connection
         resets = not self.database.dsql
-        if state.streamed:  # libpq would apply stream()'s single-row mode to the pipeline's first statement
+        if state.has_streamed:  # libpq would apply stream()'s single-row mode to the pipeline's first statement
             connection.execute(b"")
         state.note_end()
         commit = connection.cursor()
