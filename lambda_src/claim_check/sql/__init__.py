@@ -2,6 +2,9 @@
 
 Start with `inbox`, `transaction`, and `unit_of_work`. They need ``psycopg``, and the tables that
 ``claim-check db migrate`` creates.
+
+A handler's statements pass through `handler_connection`, which reports them to `transaction_state`. That decides
+whether the transaction may commit.
 """
 
 try:

@@ -23,7 +23,7 @@ class DeadlockWatch:
     """Watches the requests of one transaction.
 
     Attributes:
-        turn: The message's place in the line for turns. Without one, as in an outbox's transaction, nothing is canceled.
+        turn: The message's place in the line for turns. Without one, as outside a consumer, nothing is canceled.
     """
 
     def __init__(self, connection: Connection, database: Database, interruptions: Interruptions, reset: Reset) -> None:

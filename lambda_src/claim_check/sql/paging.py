@@ -17,63 +17,57 @@ _PAGE_ROWS: Final = 1000
 """The number of rows that a paginated query fetches at a time."""
 
 
-def pages(
-    database: Database, kind: type[DataclassInstance], table: str, condition: str, *, by: str = "", **values: object
-) -> Iterator[tuple[Any, ...]]:
-    """Yield the rows of a table that match a condition, in key order, fetching one page at a time.
+class PagedTable:
+    """The table ``claim_check.NAME``, whose columns are the fields of the class ``kind``."""
 
-    If ``by`` lists timestamp columns, as in SQL, the rows are sorted by those first. The table then needs an index
-    whose last columns are ``by`` and the key. Without such an index, the query for each page reads all rows.
+    def __init__(self, database: Database, name: str, kind: type[DataclassInstance]) -> None:
+        self._database = database
+        self._name = name
+        self._kind = kind
 
-    Raises:
-        ReadRefused, Unavailable: See `Database.execute`.
-    """
-    start = {name: "-infinity" for name in by.split(", ") if name} | {"key": ""}
-    return _pages(database, kind, table, repeat(condition), start, values)
+    def rows(self, condition: str, *, by: str = "", **values: object) -> Iterator[tuple[Any, ...]]:
+        """Yield the rows that match a condition, in key order, fetching one page at a time.
 
+        If ``by`` lists timestamp columns, as in SQL, the rows are sorted by those first. The table then needs an index
+        whose last columns are ``by`` and the key. Without such an index, the query for each page reads all rows.
 
-def scan(
-    database: Database, kind: type[DataclassInstance], table: str, condition: str, **values: object
-) -> Iterator[tuple[Any, ...]]:
-    """Yield rows as `pages` does, for a condition that no index covers. This reads the table at most twice.
+        Raises:
+            ReadRefused, Unavailable: See `Database.execute`.
+        """
+        start = {name: "-infinity" for name in by.split(", ") if name} | {"key": ""}
+        return self._pages(repeat(condition), start, values)
 
-    If PostgreSQL expects few matches, it scans the whole table for each page. That is the fastest plan for a single
-    page, but slow for many. The queries for later pages therefore hide the condition from the planner, which then
-    uses the primary key index.
-    """
-    conditions = chain([condition], repeat(f"coalesce({condition}, false)"))
-    return _pages(database, kind, table, conditions, {"key": ""}, values)
+    def scan(self, condition: str, **values: object) -> Iterator[tuple[Any, ...]]:
+        """Yield rows as `rows` does, for a condition that no index covers. This reads the table at most twice.
 
+        If PostgreSQL expects few matches, it scans the whole table for each page. That is the fastest plan for a single
+        page, but slow for many. The queries for later pages therefore hide the condition from the planner, which then
+        uses the primary key index.
+        """
+        conditions = chain([condition], repeat(f"coalesce({condition}, false)"))
+        return self._pages(conditions, {"key": ""}, values)
 
-def scan_changed(
-    database: Database, kind: type[DataclassInstance], table: str, *, after: float, tenants: Collection[str]
-) -> Iterator[tuple[Any, ...]]:
-    condition = "updated_at >= %(since)s"
-    if tenants:
-        condition += " AND tenant_id = ANY(%(tenants)s)"
-    return scan(database, kind, table, condition, since=to_time(after) or "-infinity", tenants=list(tenants))
+    def scan_changed(self, *, after: float, tenants: Collection[str]) -> Iterator[tuple[Any, ...]]:
+        condition = "updated_at >= %(since)s"
+        if tenants:
+            condition += " AND tenant_id = ANY(%(tenants)s)"
+        return self.scan(condition, since=to_time(after) or "-infinity", tenants=list(tenants))
 
-
-def _pages(
-    database: Database,
-    kind: type[DataclassInstance],
-    table: str,
-    conditions: Iterable[str],
-    after: Mapping[str, object],
-    values: dict[str, object],
-) -> Iterator[tuple[Any, ...]]:
-    """Yield the rows that sort after the columns in ``after``. Each page uses the next of the ``conditions``."""
-    names = columns(kind)
-    order = ", ".join(after)
-    position = ", ".join(f"%(after_{name})s" for name in after)
-    for condition in conditions:
-        statement = f"""
-            SELECT {", ".join(names)} FROM claim_check.{table}
-            WHERE {condition} AND ({order}) > ({position}) ORDER BY {order} LIMIT {_PAGE_ROWS}
-        """.encode()
-        values |= {f"after_{name}": value for name, value in after.items()}
-        page = database.execute(statement, values, refused=ReadRefused)
-        yield from page
-        if len(page) < _PAGE_ROWS:
-            return
-        after = {name: page[-1][names.index(name)] for name in after}
+    def _pages(
+        self, conditions: Iterable[str], after: Mapping[str, object], values: dict[str, object]
+    ) -> Iterator[tuple[Any, ...]]:
+        """Yield the rows that sort after the columns in ``after``. Each page uses the next of the ``conditions``."""
+        names = columns(self._kind)
+        order = ", ".join(after)
+        position = ", ".join(f"%(after_{name})s" for name in after)
+        for condition in conditions:
+            statement = f"""
+                SELECT {", ".join(names)} FROM claim_check.{self._name}
+                WHERE {condition} AND ({order}) > ({position}) ORDER BY {order} LIMIT {_PAGE_ROWS}
+            """.encode()
+            values |= {f"after_{name}": value for name, value in after.items()}
+            page = self._database.execute(statement, values, refused=ReadRefused)
+            yield from page
+            if len(page) < _PAGE_ROWS:
+                return
+            after = {name: page[-1][names.index(name)] for name in after}
