@@ -1,6 +1,5 @@
-"""Time and waiting: injectable clocks, deadlines, retries of a call, and state that a fork must not inherit."""
+"""Time and waiting: injectable clocks, deadlines, and retries of a call."""
 
-import os
 import sys
 import threading
 import time
@@ -13,6 +12,7 @@ from random import SystemRandom
 from typing import Final, Protocol
 
 from claim_check.errors import ConsumeError, DeadlineExceeded, Unavailable, WorkerStopped
+from claim_check.per_process import PerProcess
 from claim_check.spec.backoff import Backoff
 from claim_check.telemetry import (
     Silent,
@@ -56,25 +56,6 @@ class Runtime:
     random: Callable[[], float] = SystemRandom().random
     new_id: Callable[[], str] = _new_id
     telemetry: Telemetry = field(default_factory=Silent)
-
-
-class PerProcess[Value]:
-    """A value that a forked process must not inherit, such as connections, threads, a lock, or unreported metrics.
-
-    See docs/internals/decisions.md#each-process-has-its-own-state.
-    """
-
-    def __init__(self, make: Callable[[], Value]) -> None:
-        """Call ``make`` now, and again on first use in each forked process."""
-        self._make = make
-        self._by_process = {os.getpid(): make()}
-
-    def get(self) -> Value:
-        """Return this process's value. Racing threads may each call ``make``, but they all get the same value."""
-        process = os.getpid()
-        if process not in self._by_process:
-            self._by_process.setdefault(process, self._make())
-        return self._by_process[process]
 
 
 class Deadline:
@@ -138,6 +119,26 @@ class Deadline:
     def stop(self) -> None:
         """Abandon the message because the worker is shutting down. The attempt doesn't count."""
         self.stopped = self._closed = True
+
+
+class LeasedDeadline(Deadline):
+    """A worker's deadline. It can be hours away, but the worker keeps the message only while heartbeats go on.
+
+    Attributes:
+        lease_seconds: How long after the last heartbeat another worker may take over the message.
+        keep_alive: Called from another thread on every heartbeat. An open SQL transaction sets this to a function that
+            pings the database, so that the server doesn't end the transaction for being idle. Aurora DSQL isn't pinged.
+    """
+
+    def __init__(self, runtime: Runtime, seconds: float, *, lease_seconds: float) -> None:
+        super().__init__(runtime, seconds)
+        self._latest = self._at
+        self.lease_seconds = lease_seconds
+        self.keep_alive: Callable[[], None] = lambda: None
+
+    def reset(self) -> None:
+        """Undo `shorten`, so that a message's wait to run alone doesn't use up its handler's time limit."""
+        self._at = self._latest
 
 
 # --- The library's blocking calls, during which other messages may use an async handler's event loop ----------------

@@ -6,10 +6,10 @@ import psycopg
 import pytest
 import sqlalchemy
 
-from claim_check.consume.timeouts import LeasedDeadline
 from claim_check.errors import Unavailable
 from claim_check.handler.call_loop import CallLoop
 from claim_check.inbox import Lease
+from claim_check.runtime import LeasedDeadline
 from claim_check.sql import Database, PostgresInbox
 from claim_check.testing import run
 from tests.support.harness import TTL_SECONDS, Fakes

@@ -12,7 +12,8 @@ from aws_lambda_powertools.metrics.functions import is_metrics_disabled
 
 from claim_check import telemetry as rules
 from claim_check.metrics import METRIC_NAMESPACE
-from claim_check.runtime import PerProcess, is_in_log_handler
+from claim_check.per_process import PerProcess
+from claim_check.runtime import is_in_log_handler
 from claim_check.telemetry import Level
 from claim_check.telemetry.gathered_metrics import output_lock
 

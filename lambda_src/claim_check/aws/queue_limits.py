@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check.consume.redelivery import QueueLimits
 from claim_check.errors import InvalidSetting
-from claim_check.messages.delivery import is_fifo
+from claim_check.messages.delivery import QueueLimits, is_fifo
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import receives_for_retries, retention_for_retries
 from claim_check.spec.limits import SQS_MAX_RECEIVE_COUNT

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from claim_check.consume.outcomes import Outcome, seconds_until
 from claim_check.inbox.rows import WAITED_TOO_OFTEN
-from claim_check.messages.delivery import Delivery
+from claim_check.messages.delivery import Delivery, QueueLimits
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
@@ -113,13 +113,6 @@ def _failures_within(seconds: float, *, at_most: int) -> int:
         if waited > seconds:
             return failures
     return at_most
-
-
-class QueueLimits(NamedTuple):
-    """How long a queue keeps a message, and how often it delivers one. A missing or unknown limit is infinite."""
-
-    retention_seconds: float = math.inf
-    receives: float = math.inf
 
 
 class WaitLimits:

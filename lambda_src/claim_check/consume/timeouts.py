@@ -172,26 +172,6 @@ def abandon(deadlines: Iterable[WatchedDeadline]) -> None:
     refunding.join(STOP_SECONDS / 4)
 
 
-class LeasedDeadline(Deadline):
-    """A worker's deadline. It can be hours away, but the worker keeps the message only while heartbeats go on.
-
-    Attributes:
-        lease_seconds: How long after the last heartbeat another worker may take over the message.
-        keep_alive: Called from another thread on every heartbeat. An open SQL transaction sets this to a function that
-            pings the database, so that the server doesn't end the transaction for being idle. Aurora DSQL isn't pinged.
-    """
-
-    def __init__(self, runtime: Runtime, seconds: float, *, lease_seconds: float) -> None:
-        super().__init__(runtime, seconds)
-        self._latest = self._at
-        self.lease_seconds = lease_seconds
-        self.keep_alive: Callable[[], None] = lambda: None
-
-    def reset(self) -> None:
-        """Undo `shorten`, so that a message's wait to run alone doesn't use up its handler's time limit."""
-        self._at = self._latest
-
-
 @contextmanager
 def logging_exit(log: MessageLog, *handlers: Callable[..., object]) -> Iterator[None]:
     """Log where a handler calls `sys.exit`, but not its argument. A forked child exits unlogged."""

@@ -49,7 +49,8 @@ from claim_check.messages.envelope_codec import encode
 from claim_check.messages.payload_kinds import PinnedClaim
 from claim_check.metrics import Metric
 from claim_check.payloads.objects import ObjectReader, StoredObject
-from claim_check.runtime import PerProcess, Runtime
+from claim_check.per_process import PerProcess
+from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.stored_formats import is_of_load
 from claim_check.telemetry.message_log import MessageLog, Reason

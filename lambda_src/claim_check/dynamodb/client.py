@@ -21,7 +21,7 @@ from claim_check.aws.failures import code_of, credentials_fix, kind_of, status_o
 from claim_check.dynamodb.items import MAX_DIGITS, SAFE_INTEGER
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ClaimCheckError, CommitFailed, ReadRefused, Unavailable
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 from claim_check.spec.tables import plain
 lazy from claim_check.dynamodb.rejected_writes import explain_rejection
 

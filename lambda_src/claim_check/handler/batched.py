@@ -22,7 +22,7 @@ from claim_check.errors import BatchFailed, InvalidSetting, RetryLater, Unavaila
 from claim_check.handler.libraries import close_django_connections
 from claim_check.handler.signatures import signature_of
 from claim_check.handler.tasks.returned_futures import is_future, wait_for_futures_in
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 from claim_check.sharing.permits import Permit, current_permit, unfinished_groups
 from claim_check.telemetry.frames import last_line, own_line, type_name
 from claim_check.telemetry.own_code import OwnCode

@@ -25,7 +25,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 
 _PREFIX: Final = ".claim-check-downloads-"
 

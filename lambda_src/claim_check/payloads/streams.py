@@ -21,7 +21,7 @@ lazy from http.client import HTTPResponse
 from claim_check.errors import InvalidEvent, PublishError
 from claim_check.payloads.sections import CHUNK_BYTES, check_size
 from claim_check.payloads.wrappers import is_pipe, layers_of, wrapped_file
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 
 OPEN_AGAIN: Final = "open it again from its beginning; a stream that cannot seek can be read only once"
 

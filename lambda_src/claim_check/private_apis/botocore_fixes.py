@@ -19,7 +19,7 @@ from botocore.parsers import ResponseParserFactory
 from urllib3 import PoolManager
 
 from claim_check.errors import InvalidSetting
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 
 # --- Responses that don't come from AWS ------------------------------------------------------------------------------
 

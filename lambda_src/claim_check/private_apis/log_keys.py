@@ -12,7 +12,7 @@ from functools import cache, wraps
 from importlib import import_module
 from typing import Any, Final
 
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 
 _FORMATTER_MODULE: Final = "aws_lambda_powertools.logging.formatter"
 _LOGGER_MODULE: Final = "aws_lambda_powertools.logging.logger"

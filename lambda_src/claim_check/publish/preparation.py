@@ -1,5 +1,6 @@
 """Turns an event into a message: assigns its IDs, and puts its payload either inline or in S3."""
 
+import codecs
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -210,7 +211,7 @@ class Preparation:
     def _prepare_claim(self, draft: Draft, source: PayloadSource) -> Prepared:
         self.check_size(self.message(draft, self._expected_claim(draft, source.content_length)), CLAIM_SLACK_BYTES)
         if self.wire_format != "claim-check":
-            extended_client.check_text(source)
+            _require_utf8(source)
             source = replace(source, compressible=False)
         self.runtime.telemetry.log("debug", "storing the payload", messageId=draft.message_id)
         with span("put_payload"), credential_errors_as(PublishError):
@@ -315,3 +316,21 @@ def _domain_ref_of(event: Event) -> dict[str, str | int]:
     if isinstance(event, AcceptedEvent):
         return dict(event.domain_ref)
     return ordinary_domain_ref(event.message_id, event.idempotency_key, event.domain_ref)
+
+
+def _require_utf8(source: PayloadSource) -> None:
+    """Raise `InvalidEvent` unless a payload is UTF-8, as Extended Clients require. This takes constant memory."""
+    decoder = codecs.getincrementaldecoder("utf-8")()
+    body = source.body()
+    pieces = [body] if isinstance(body, bytes) else iter(lambda: body.read(256 * KIB), b"")
+    try:
+        for piece in pieces:
+            decoder.decode(piece)
+        decoder.decode(b"", final=True)
+    except UnicodeDecodeError:
+        raise InvalidEvent(
+            "payload",
+            "not UTF-8 text, and the wire format is the Extended Client's",
+            limit="text: those clients decode every payload as UTF-8, and fail on anything else",
+            fix="encode it (base64), or publish it in the wire format claim-check",
+        ) from None

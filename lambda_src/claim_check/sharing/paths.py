@@ -23,7 +23,8 @@ from typing import Final
 
 from claim_check.errors import NoTurn
 from claim_check.payloads.room import Paths, StartOver
-from claim_check.runtime import PerProcess, blocking_call
+from claim_check.per_process import PerProcess
+from claim_check.runtime import blocking_call
 lazy from claim_check.sharing.turns import Turn
 
 _WAIT_SECONDS: Final = 5.0

@@ -19,7 +19,8 @@ from typing import Final
 from claim_check.errors import NoTurn, PayloadTooLarge
 from claim_check.payloads.download_note import DownloadNote, delete_leftovers
 from claim_check.payloads.room import Amount, Room, StartOver
-from claim_check.runtime import Deadline, PerProcess, blocking_call
+from claim_check.per_process import PerProcess
+from claim_check.runtime import Deadline, blocking_call
 from claim_check.sharing import allocator
 from claim_check.sharing.paths import ReservedPaths
 from claim_check.sharing.turns import Line, TryLock, Turn

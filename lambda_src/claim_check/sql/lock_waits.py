@@ -5,7 +5,7 @@ from contextlib import suppress
 from threading import Lock, Thread
 from typing import Any, Final
 
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 lazy from claim_check.sql.database import Connection, Database
 
 _IS_BLOCKED: Final = "SELECT bool_or(cardinality(pg_blocking_pids(pid)) > 0) FROM pg_stat_activity WHERE {}"

@@ -19,7 +19,7 @@ from typing import Final
 lazy import logging
 
 from claim_check.metrics import Metric
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 from claim_check.telemetry import Level, Telemetry
 
 GATHER_SECONDS: Final = 5.0

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check import Event, RetryLater
-from claim_check.consume.redelivery import QueueLimits
+from claim_check.messages.delivery import QueueLimits
 from claim_check.testing import run, run_batch, run_ingest
 from claim_check.testing.faults import Crash
 from tests.support.harness import DOCUMENTS, Fakes, documents

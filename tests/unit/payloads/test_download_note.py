@@ -15,7 +15,7 @@ import pytest
 from claim_check.errors import Unavailable
 from claim_check.payloads import download_note
 from claim_check.payloads.payload import Payload
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 from claim_check.spec.limits import MIB
 from tests.support.harness import Fakes, documents
 from tests.support.worker_world import PATIENCE_SECONDS

@@ -18,7 +18,8 @@ from claim_check.errors import DeadlineExceeded
 from claim_check.handler.commit import TransactionConflict
 from claim_check.payloads.download import Download
 from claim_check.payloads.room import StartOver
-from claim_check.runtime import Deadline, PerProcess
+from claim_check.per_process import PerProcess
+from claim_check.runtime import Deadline
 from claim_check.sharing import paths
 from claim_check.sharing.permits import Permits
 from claim_check.spec.limits import MIB

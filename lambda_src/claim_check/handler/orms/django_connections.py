@@ -16,8 +16,8 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from claim_check.handler.orms.outside_writes import check_write, note_in_batch, watched_handler
+from claim_check.per_process import PerProcess
 from claim_check.private_apis.orm_internals import has_had_errors, open_atomic_blocks, request_health_check
-from claim_check.runtime import PerProcess
 
 _FIX: Final = "write through tx"
 

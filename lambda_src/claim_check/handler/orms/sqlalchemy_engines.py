@@ -17,7 +17,7 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from claim_check.handler.orms.outside_writes import check_write, note_in_batch, watched_handler
-from claim_check.runtime import PerProcess
+from claim_check.per_process import PerProcess
 
 _FIX: Final = "create the engine with creator=tx.join"
 

@@ -36,6 +36,7 @@ from typing import Any, Final, NamedTuple, NoReturn, Protocol, TypeGuard
 from claim_check.errors import InvalidSetting
 from claim_check.handler.savepoints import inside_current_savepoints
 from claim_check.handler.unit_of_work import refuse
+from claim_check.per_process import PerProcess
 from claim_check.private_apis.asyncio_internals import (
     NativeTask,
     enter_task,
@@ -45,7 +46,7 @@ from claim_check.private_apis.asyncio_internals import (
     set_running_loop,
 )
 from claim_check.private_apis.call_stacks import stack_of
-from claim_check.runtime import PerProcess, this_thread
+from claim_check.runtime import this_thread
 
 if sys.platform == "win32":
     from asyncio import ProactorEventLoop as _PlatformLoop

@@ -1,0 +1,23 @@
+"""State that a forked process must not inherit."""
+
+import os
+from collections.abc import Callable
+
+
+class PerProcess[Value]:
+    """A value that a forked process must not inherit, such as connections, threads, a lock, or unreported metrics.
+
+    See docs/internals/decisions.md#each-process-has-its-own-state.
+    """
+
+    def __init__(self, make: Callable[[], Value]) -> None:
+        """Call ``make`` now, and again on first use in each forked process."""
+        self._make = make
+        self._by_process = {os.getpid(): make()}
+
+    def get(self) -> Value:
+        """Return this process's value. Racing threads may each call ``make``, but they all get the same value."""
+        process = os.getpid()
+        if process not in self._by_process:
+            self._by_process.setdefault(process, self._make())
+        return self._by_process[process]
