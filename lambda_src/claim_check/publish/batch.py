@@ -14,10 +14,11 @@ from itertools import batched
 from typing import Final
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, PublishError
-from claim_check.messages.event import Event, keep_id
+from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Inline, SentInline
 from claim_check.payloads.source import Step
 from claim_check.publish import batching, windows
+from claim_check.publish.kept_ids import keep_id
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.preparation import Draft, Preparation, Prepared
 from claim_check.publish.sender import Answer, Published, Sender, Unpublished

@@ -11,14 +11,7 @@ from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_event_bus, is_fifo
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
-from claim_check.messages.event import (
-    AcceptedEvent,
-    Event,
-    file_has_changed,
-    has_encoded_json,
-    require_own_content,
-    take_kept_id,
-)
+from claim_check.messages.event import AcceptedEvent, Event, has_encoded_json
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads import source as payload_source
 from claim_check.payloads.handover import failure_of
@@ -27,7 +20,9 @@ from claim_check.payloads.source import OnProgress, PayloadSource, Readable
 from claim_check.payloads.watched_files import WatchedFile
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.private_apis.credential_errors import credential_errors_as
+from claim_check.publish.kept_ids import take_kept_id
 from claim_check.publish.parallel import ParallelCalls
+from claim_check.publish.reused_files import file_has_changed, require_own_content
 from claim_check.runtime import Runtime, published_to
 from claim_check.settings import InlineMode, WireFormat
 from claim_check.spec import object_keys

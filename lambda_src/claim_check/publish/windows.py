@@ -5,9 +5,10 @@ from contextlib import ExitStack
 from typing import Final
 
 from claim_check.errors import ClaimCheckError
-from claim_check.messages.event import Event, require_own_content
+from claim_check.messages.event import Event
 from claim_check.payloads.handover import Handover, failure_of
 from claim_check.payloads.source import Readable
+from claim_check.publish.reused_files import require_own_content
 from claim_check.spec.limits import MIB
 
 WINDOW_BYTES: Final = 32 * MIB
