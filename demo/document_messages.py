@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from claim_check import Claim, Envelope, Event, Inline
+from claim_check.access import foreign_locations
 from claim_check.aws.wiring import producer
 from claim_check.errors import ErrorCode, PublishError
 from claim_check.foreign.extended_client import pointer_identity
@@ -157,7 +158,7 @@ class Messages:
     def _senders_location(self) -> tuple[str, str] | None:
         """The bucket and prefix that third-party producers write to, or None if the consumer accepts none."""
         foreign = self._deployment.consumer.foreign
-        return next(iter(foreign.locations(TENANT)), None) if foreign else None
+        return next(iter(foreign_locations.locations(foreign, TENANT)), None) if foreign else None
 
     def _file(self, name: str, send: Callable[[str, File], Sent], file: File) -> Case:
         return Case(name, PROCESSED, partial(self._gone if name == self._sabotage else send, name, file), file)

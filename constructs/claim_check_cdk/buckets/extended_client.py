@@ -10,7 +10,7 @@ from aws_cdk import aws_kms as kms
 from aws_cdk import aws_s3 as s3
 from constructs import Construct
 
-from claim_check.settings import TENANT_PLACEHOLDER
+from claim_check.spec.object_keys import TENANT_PLACEHOLDER
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.base.tokens import is_token

@@ -4,7 +4,7 @@ from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
 from constructs import Construct
 
-from claim_check.settings import TENANT_PLACEHOLDER, is_foreign_prefix
+from claim_check.spec.object_keys import TENANT_PLACEHOLDER, is_foreign_prefix
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.buckets.bucket_policies import grant_objects
 from claim_check_cdk.policies.grants import is_foreign

@@ -8,11 +8,11 @@ from typing import Any, Final, NamedTuple
 
 from aws_cdk import CfnResource
 
+from claim_check.access.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 from claim_check.errors import InvalidSetting
-from claim_check.settings import TENANT_PLACEHOLDER, ConsumerSettings, DropLocation, IngestSettings, RelaySettings
+from claim_check.settings import ConsumerSettings, DropLocation, IngestSettings, RelaySettings
 from claim_check.spec.limits import IAM_MAX_MANAGED_POLICY_CHARACTERS, IAM_MAX_ROLE_POLICY_CHARACTERS
-from claim_check.spec.object_keys import PAYLOAD_PREFIX
-from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
+from claim_check.spec.object_keys import PAYLOAD_PREFIX, TENANT_PLACEHOLDER
 from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Template, Templates, UnknownValueError, parse_json
 from claim_check_cdk.policies.grants import SENDING_KEY_ACTIONS
 from claim_check_cdk.policies.payload_role import PayloadRole

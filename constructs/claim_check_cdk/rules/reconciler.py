@@ -10,7 +10,7 @@ from typing import Final
 from aws_cdk import Aws, Stack
 from aws_cdk import aws_s3 as s3
 
-from claim_check.settings import TENANT_PLACEHOLDER
+from claim_check.spec.object_keys import TENANT_PLACEHOLDER
 from claim_check_cdk.base.findings import Severity
 from claim_check_cdk.base.registry import Registry, env_advice
 from claim_check_cdk.base.shared import source_queue_of

@@ -13,12 +13,12 @@ import botocore
 from botocore.credentials import Credentials, DeferredRefreshableCredentials
 from botocore.exceptions import BotoCoreError, ClientError
 
+from claim_check.access.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 from claim_check.aws.failures import code_of, credentials_fix, credentials_outage, kind_of
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients
 from claim_check.errors import AccessDenied, Unavailable
 from claim_check.private_apis.botocore_fixes import refresh_per_process
-from claim_check.spec.session_policy import MAX_POLICY_CHARACTERS, SHORTEN_POLICY, session_policy
 lazy from claim_check.payloads.ranges import ReadAhead
 lazy from claim_check.settings import DropLocation, ForeignMessages
 

@@ -24,6 +24,7 @@ from claim_check.messages.payload_kinds import Claim, Inline, PinnedClaim, Unver
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ForeignMessages
 from claim_check.spec.object_keys import parse_object_key
+lazy from claim_check.access import foreign_locations
 lazy from claim_check.drops import notifications as drops
 lazy from claim_check.foreign import reading
 lazy from claim_check.foreign.decoder import Decoder, RawMessage, Translate, translator
@@ -148,7 +149,7 @@ def _check_reference(envelope: Envelope, settings: ConsumerSettings) -> None:
         return
     foreign = settings.foreign
     if isinstance(claim, UnverifiedClaim):
-        if foreign is None or not foreign.allows(claim.bucket, claim.key, envelope.tenant_id):
+        if foreign is None or not foreign_locations.allows(foreign, claim.bucket, claim.key, envelope.tenant_id):
             raise UntrustedReference("s3BucketName, s3Key: not in this consumer's foreign buckets")
         return
     bucket = settings.bucket
@@ -169,7 +170,7 @@ def _check_reference(envelope: Envelope, settings: ConsumerSettings) -> None:
 def _check_foreign_location(claim: Claim, tenant_id: str, foreign: ForeignMessages) -> None:
     if claim.bucket not in foreign.bucket_names:
         raise UntrustedReference("payloadRef.bucket: not allowed. Fix: if you trust it, add it to the foreign buckets")
-    if not foreign.allows(claim.bucket, claim.key, tenant_id):
+    if not foreign_locations.allows(foreign, claim.bucket, claim.key, tenant_id):
         raise UntrustedReference(
             "payloadRef.key: not under a prefix that is allowed for the message's tenant. Fix: if you trust it, add "
             "its prefix to the foreign buckets"
@@ -183,7 +184,7 @@ def _check_segments(key: str) -> None:
 
 
 def _check_foreign_owner(claim: Claim, tenant_id: str, foreign: ForeignMessages) -> None:
-    if not foreign.allows(claim.bucket, claim.key, tenant_id, own_only=True):
+    if not foreign_locations.allows(foreign, claim.bucket, claim.key, tenant_id, own_only=True):
         raise UntrustedReference(
             "payloadRef.key: its prefix does not belong to the message's tenant. Fix: in ForeignMessages, put "
             "{tenant} into the prefix, or set any_tenant=True if keys do not name their tenant"

@@ -4,13 +4,15 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from claim_check.access import foreign_locations
 from claim_check.errors import InvalidEnvelope
 from claim_check.foreign import spellings
 from claim_check.foreign.extended_client import Received, attribute_or_default
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import from_document
 from claim_check.messages.payload_kinds import is_compressed_reference
-from claim_check.settings import TENANT_PLACEHOLDER, ForeignMessages
+from claim_check.settings import ForeignMessages
+from claim_check.spec.object_keys import TENANT_PLACEHOLDER
 from claim_check.spec.wire_format import (
     ATTRIBUTE_EVENT_TYPE,
     ATTRIBUTE_TENANT_ID,
@@ -52,7 +54,7 @@ def _tenant_in_key(reference: object, foreign: ForeignMessages) -> str | None:
     key = reference.get("key") if isinstance(reference, dict) else None
     if not isinstance(reference, dict) or not isinstance(key, str):
         return None
-    for bucket, prefix in foreign.locations(TENANT_PLACEHOLDER):
+    for bucket, prefix in foreign_locations.locations(foreign, TENANT_PLACEHOLDER):
         before, placeholder, _ = prefix.partition(TENANT_PLACEHOLDER)
         tenant_id, slash, _ = key.removeprefix(before).partition("/")
         if placeholder and slash and bucket == reference.get("bucket") and key.startswith(before):

@@ -102,3 +102,16 @@ def message_group(tenant_id: str, group_id: str) -> str:
     """Return ``{tenant}#{group}``, so that one tenant can't block another, or its SHA-256 if it's too long."""
     group = f"{tenant_id}#{group_id}"
     return group if len(group) <= GROUP_ID_MAX_LENGTH else hashlib.sha256(group.encode()).hexdigest()
+
+
+TENANT_PLACEHOLDER: Final = "{tenant}"
+"""The placeholder for a message's tenant in the prefixes of ``ForeignMessages.buckets``."""
+
+
+def is_foreign_prefix(prefix: str) -> bool:
+    """Return whether a key prefix is valid in `ForeignMessages.buckets`.
+
+    The prefix must have no wildcard. Each ``{tenant}`` must be followed by a slash, so that tenant ``t-1`` can't read
+    the keys of tenant ``t-10``.
+    """
+    return "*" not in prefix and TENANT_PLACEHOLDER not in prefix.replace(f"{TENANT_PLACEHOLDER}/", "")

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from importlib.metadata import version
 from typing import Final
 
+from claim_check.access import foreign_locations
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.shell.text import counted, iso
 
@@ -48,7 +49,7 @@ def senders_locations(consumers: Iterable[ConsumerSettings], tenant_id: str) -> 
     locations: set[tuple[str, str]] = set()
     for consumer in consumers:
         if consumer.foreign is not None:
-            locations.update(consumer.foreign.locations(tenant_id))
+            locations.update(foreign_locations.locations(consumer.foreign, tenant_id))
         locations.update((drop.bucket, drop.prefix) for drop in consumer.load_from if drop.tenant_id == tenant_id)
     return [
         f"objects that another producer has stored in s3://{bucket}/{prefix}" for bucket, prefix in sorted(locations)

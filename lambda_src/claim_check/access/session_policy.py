@@ -8,8 +8,9 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any, Final
 
+from claim_check.access import foreign_locations
+from claim_check.settings import DropLocation, ForeignMessages
 from claim_check.spec.object_keys import tenant_prefix
-lazy from claim_check.settings import DropLocation, ForeignMessages
 
 MAX_POLICY_CHARACTERS: Final = 2048
 """The longest session policy that STS accepts."""
@@ -24,7 +25,7 @@ def session_policy(
     tenant_id: str, *, partition: str, bucket: str, foreign: ForeignMessages | None, load_from: Sequence[DropLocation]
 ) -> str:
     """Return a tenant's session policy, which restricts the resources. The role's own policy restricts the actions."""
-    folders = foreign.locations(tenant_id, own_only=True) if foreign else []
+    folders = foreign_locations.locations(foreign, tenant_id, own_only=True) if foreign else []
     locations = [(name, f"{prefix}*") for name, prefix in folders]
     locations += [(drop.bucket, _key_pattern(drop, load_from)) for drop in load_from if drop.tenant_id == tenant_id]
     patterns_by_bucket = defaultdict[str, list[str]](list)
