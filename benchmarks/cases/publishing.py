@@ -28,11 +28,11 @@ from benchmarks.pairs import cpu_time, elapsed_time, timed
 from benchmarks.pipeline import BUCKET, QUEUE_URL, Pipeline, event, small_event
 from benchmarks.sales import sales_file
 from claim_check import Claim, Event, Producer
-from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.payloads.decompression import GZIP_WINDOW_BITS
 from claim_check.settings import UploadSettings
 from claim_check.spec.limits import DAY_SECONDS, KIB, MIB, SQS_MAX_BATCH_ENTRIES
+from claim_check.uploads import wiring
 from claim_check.uploads.api import CONFIRM_ROUTE, GRANT_ROUTE
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ import psycopg
 from benchmarks.cases.consuming import inbox_table
 from benchmarks.pairs import cpu_time
 from benchmarks.pipeline import BUCKET, QUEUE_URL, small_event
-from claim_check.aws import wiring
+from claim_check.outbox import wiring
 from claim_check.settings import Destination, OutboxSettings, ProducerSettings
 from claim_check.spec.limits import DAY_SECONDS
 

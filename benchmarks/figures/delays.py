@@ -21,10 +21,10 @@ from benchmarks.far_services import SQS_SECONDS
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.outbox import item_of, settings_of
 from benchmarks.page_rows import Row, Section, Topic, Unit
-from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.dynamodb.client import from_dynamodb
+from claim_check.outbox import wiring
 from claim_check.outbox.items import outbox_row
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.table import DynamoDbOutbox

@@ -8,11 +8,11 @@ from benchmarks import child, large_tables
 from benchmarks.far_database import FarDatabase
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.pipeline import QUEUE_URL
-from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.dynamodb.client import to_dynamodb
 from claim_check.messages.delivery import OutgoingMessage
+from claim_check.outbox import wiring
 from claim_check.outbox.items import outbox_item
 from claim_check.outbox.relay import PARALLEL, Relay
 from claim_check.outbox.rows import BATCH, OutboxRow

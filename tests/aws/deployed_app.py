@@ -17,9 +17,9 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of, kind_of
 from claim_check.aws.session import shared
-from claim_check.aws.wiring import inbox_table
 from claim_check.dynamodb.client import DynamoDbItems
 from claim_check.errors import Unavailable
+from claim_check.inbox_stores import inbox_table
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.discovery import inventory
 from claim_check_ops.operations.verify.consumers import record_of

@@ -7,10 +7,10 @@ from typing import Final
 
 from claim_check import Event
 from claim_check.aws.session import Clients
-from claim_check.aws.wiring import outbox
 from claim_check.dynamodb.client import to_dynamodb
 from claim_check.outbox.items import outbox_item
 from claim_check.outbox.table import DynamoDbOutbox
+from claim_check.outbox.wiring import outbox
 from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings
 from claim_check.spec.object_keys import PAYLOAD_PREFIX, id_hash

@@ -12,13 +12,16 @@ import pytest
 import urllib3
 
 from claim_check import Event, Producer
-from claim_check.aws import s3, wiring
+from claim_check.aws import s3
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.payloads import PayloadStore
 from claim_check.payloads.ranges import ReadAhead
+from claim_check.reconciliation import wiring as reconciliation_wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings, ProducerSettings, ReconcilerSettings, WebhookSettings
 from claim_check.spec.limits import MIB
 from claim_check.testing import run_exported
+from claim_check.webhooks import wiring as webhooks_wiring
 from demo.waiting import wait_until
 from tests.support.compressed_pipeline import CONTENT, WITHOUT_WAITING, CompressedPipeline
 from tests.support.deployed import command_environment, deploy, run_command
@@ -83,7 +86,9 @@ def test_send_command_and_outbox_compress_payloads(pipeline, tmp_path):
         table=create_table(pipeline.clients),
         destinations={"orders": {"producer": producer | {"compression": "gzip"}}},
     )
-    outbox = wiring.outbox(OutboxSettings.from_environment(variables), clients=pipeline.clients, runtime=Runtime())
+    outbox = outbox_wiring.outbox(
+        OutboxSettings.from_environment(variables), clients=pipeline.clients, runtime=Runtime()
+    )
     with outbox.transaction() as tx:
         outbox.stage(Event("Placed", tenant_id="acme", payload=CONTENT), tx)
     assert [size < len(CONTENT) / 5 for size in pipeline.stored()] == [True, True]
@@ -94,7 +99,9 @@ def test_send_command_and_outbox_compress_payloads(pipeline, tmp_path):
 def test_webhook_link_returns_the_original_content_to_an_http_client(pipeline):
     claim = pipeline.publish()
     queue = ProducerSettings.from_environment(pipeline.variables)
-    webhooks = wiring.webhooks(WebhookSettings(table="unused", secret="unused"), queue, clients=pipeline.clients)
+    webhooks = webhooks_wiring.webhooks(
+        WebhookSettings(table="unused", secret="unused"), queue, clients=pipeline.clients
+    )
     with urllib3.PoolManager() as http:
         response = http.request("GET", webhooks.link_to(claim))
     assert response.headers["Content-Encoding"] == "gzip"
@@ -141,7 +148,7 @@ def test_reconcile_and_erase_find_a_compressed_object(pipeline):
         table=create_table(pipeline.clients),
         grace_seconds=0,
     )
-    report = wiring.payload_reconciliation(settings, clients=pipeline.clients, runtime=Runtime()).run(
+    report = reconciliation_wiring.payload_reconciliation(settings, clients=pipeline.clients, runtime=Runtime()).run(
         remaining_seconds=600
     )
     assert (report.counts["completed"], [report.counts["completed_bytes"]]) == (1, pipeline.stored())

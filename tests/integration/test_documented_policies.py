@@ -16,9 +16,10 @@ from aws_cdk import aws_s3 as s3
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 
-from claim_check.aws import wiring
 from claim_check.aws.session import Clients
+from claim_check.dead_letters import wiring as dead_letters_wiring
 from claim_check.dynamodb.client import to_dynamodb
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.outbox.items import outbox_item
 from claim_check.runtime import Runtime
 from claim_check.settings import DeadLetterSettings, OutboxSettings, WebhookSettings
@@ -213,7 +214,7 @@ def drop(shop, name, content):
 
 def archive_dead_letters(shop):
     settings = replace(DeadLetterSettings.from_environment(shop.variables("archive")), archive_after_seconds=1)
-    job = wiring.dead_letter_job(settings, clients=Clients(shop.aws.session), runtime=Runtime())
+    job = dead_letters_wiring.dead_letter_job(settings, clients=Clients(shop.aws.session), runtime=Runtime())
     wait_until(lambda: job.run(remaining_seconds=120) and is_empty(shop.aws, settings.dlq_url), what="the archive")
 
 
@@ -221,7 +222,7 @@ def stage(shop, *events):
     """Stage events that stay in the outbox, and return its table's name."""
     shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("outboxRelay"), Enabled=False)
     settings = OutboxSettings.from_environment(shop.variables("outboxRelay"))
-    outbox = wiring.outbox(settings, clients=Clients(shop.aws.session), runtime=Runtime())
+    outbox = outbox_wiring.outbox(settings, clients=Clients(shop.aws.session), runtime=Runtime())
     with outbox.transaction() as tx:
         for event in events:
             outbox.stage(event, tx)
@@ -340,7 +341,7 @@ def test_catch_up_works_with_its_documented_policy(shop, page, operator):
 
 def test_outbox_commands_work_with_their_documented_policies(shop, page, operator):
     table = stage(shop, order("to-retry", sensitive=True), order("to-discard", sensitive=True))
-    for row in list(wiring.outbox_table(table, Clients(shop.aws.session)).open_rows("PENDING", ["orders"])):
+    for row in list(outbox_wiring.outbox_table(table, Clients(shop.aws.session)).open_rows("PENDING", ["orders"])):
         failed = to_dynamodb(outbox_item(replace(row, state="FAILED")))
         shop.aws.dynamodb.put_item(TableName=table, Item=failed)
     rights = page.of_command(OTHER, "outbox list")

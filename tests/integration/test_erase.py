@@ -15,7 +15,9 @@ from botocore.client import BaseClient
 from claim_check import Event, Message
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
+from claim_check.dead_letters import wiring as dead_letters_wiring
 from claim_check.dynamodb.transaction import Transaction
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import (
     ConsumerSettings,
@@ -109,10 +111,12 @@ class Shop:
         return sorted(item["state"]["S"] for item in self.aws.dynamodb.scan(TableName=self.tables[0])["Items"])
 
     def fill(self, *tenants: str) -> None:
-        archive = wiring.dead_letter_job(
+        archive = dead_letters_wiring.dead_letter_job(
             DeadLetterSettings.from_environment(self.variables), clients=self.clients, runtime=Runtime()
         )
-        outbox = wiring.outbox(OutboxSettings.from_environment(self.variables), clients=self.clients, runtime=Runtime())
+        outbox = outbox_wiring.outbox(
+            OutboxSettings.from_environment(self.variables), clients=self.clients, runtime=Runtime()
+        )
         for tenant in tenants:
             self.publish(tenant, "small")
             self.publish(tenant, "large", sensitive=True)

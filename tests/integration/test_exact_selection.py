@@ -22,10 +22,11 @@ from urllib.parse import urljoin
 import pytest
 import urllib3
 
-from claim_check import Event, PermanentError, RetryLater
+from claim_check import Event, PermanentError, RetryLater, inbox_stores
 from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.messages.delivery import from_api
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.outbox.rows import OutboxRow
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
@@ -75,7 +76,7 @@ class Account(SharedPipelines):
     def _fill(self, pipeline):
         """Each event has another id as its content. The last id is published to the first pipeline only."""
         producer = self.producer(pipeline)
-        outbox = wiring.outbox_table(self.outboxes[pipeline], self.clients)
+        outbox = outbox_wiring.outbox_table(self.outboxes[pipeline], self.clients)
         events = list(product(TENANTS, IDS if pipeline == PIPELINES[0] else IDS[:-1]))
         outcomes = [OUTCOMES[index % len(OUTCOMES)] for index in range(len(events))]
         self.random.shuffle(outcomes)
@@ -119,10 +120,10 @@ class Account(SharedPipelines):
 
     def stored(self):
         found = {}
-        inbox = wiring.inbox_table(self.table, self.clients)
+        inbox = inbox_stores.inbox_table(self.table, self.clients)
         for pipeline in PIPELINES:
             keys = {row_key(pipeline, tenant, event): (tenant, event) for tenant, event in product(TENANTS, IDS)}
-            outbox = wiring.outbox_table(self.outboxes[pipeline], self.clients)
+            outbox = outbox_wiring.outbox_table(self.outboxes[pipeline], self.clients)
             for kind, store in (("inbox", inbox), ("outbox", outbox)):
                 found |= {Item(kind, pipeline, *keys[key]): row for key, row in store.rows(list(keys)).items()}
             for message in self.receive(self.queues[pipeline], release=True):

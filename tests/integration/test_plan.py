@@ -30,6 +30,7 @@ from claim_check.aws.sqs import SqsQueue
 from claim_check.dynamodb.inbox import STEADY_SECONDS
 from claim_check.dynamodb.writes import Table
 from claim_check.metrics import Metric
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.sweep import Sweep
 from claim_check.runtime import Runtime
@@ -253,7 +254,7 @@ def test_the_outbox_of_delayed_events_costs_what_is_planned(clients, size, group
         max_delay_seconds=3600,
     )
     units = WriteUnits(clients.dynamodb, reader=Clients(boto3.Session()).dynamodb)
-    outbox = wiring.outbox(settings, clients=clients, runtime=Runtime())
+    outbox = outbox_wiring.outbox(settings, clients=clients, runtime=Runtime())
     count = 4
     for seed in range(count):
         event = order_event(min(size, 60_000), seed, group_id=f"group-{seed}" if groups else None)
@@ -261,7 +262,7 @@ def test_the_outbox_of_delayed_events_costs_what_is_planned(clients, size, group
             due = datetime.now(UTC) + timedelta(minutes=1)
             outbox.stage(event if size <= 60_000 else replace(event, payload=bytes(size)), tx, deliver_at=due)
     waiting_bytes = units.average_bytes(settings.table)
-    store = wiring.outbox_table(settings.table, clients)
+    store = outbox_wiring.outbox_table(settings.table, clients)
     relay = Relay(store, SqsQueue(clients.sqs), settings, runtime=Runtime(now=lambda: time.time() + 120), parallel=1)
     assert Sweep(relay).run(remaining_seconds=60).sent == count
     assert delayed_writes(work) == pytest.approx(units.take() / count, rel=0.1)

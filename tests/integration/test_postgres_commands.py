@@ -18,6 +18,7 @@ import pytest
 from claim_check import Event, Message
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, OutboxSettings, ProducerSettings, ReconcilerSettings, RelaySettings
 from claim_check.sql import Transaction
@@ -174,7 +175,9 @@ def test_verify_passes_and_leaves_no_open_rows(place: Place, monkeypatch: pytest
 
 
 def test_failed_outbox_messages_can_be_retried_or_discarded(place: Place) -> None:
-    outbox = wiring.outbox(OutboxSettings.from_environment(place.variables), clients=place.clients, runtime=Runtime())
+    outbox = outbox_wiring.outbox(
+        OutboxSettings.from_environment(place.variables), clients=place.clients, runtime=Runtime()
+    )
     with outbox.transaction() as tx:
         for identity in ("upload-1", "upload-2"):
             outbox.stage(event(identity), tx)
@@ -191,7 +194,9 @@ def test_failed_outbox_messages_can_be_retried_or_discarded(place: Place) -> Non
 
 
 def test_a_relay_process_sends_messages_until_a_signal(place: Place, tmp_path: Path) -> None:
-    outbox = wiring.outbox(OutboxSettings.from_environment(place.variables), clients=place.clients, runtime=Runtime())
+    outbox = outbox_wiring.outbox(
+        OutboxSettings.from_environment(place.variables), clients=place.clients, runtime=Runtime()
+    )
     health, sent = (
         tmp_path / "health",
         b"SELECT key FROM claim_check.outbox WHERE message_id = 'relayed' AND state = 'SENT'",
@@ -212,7 +217,9 @@ def test_a_relay_process_sends_messages_until_a_signal(place: Place, tmp_path: P
 
 
 def test_erase_removes_a_tenants_data(place: Place) -> None:
-    outbox = wiring.outbox(OutboxSettings.from_environment(place.variables), clients=place.clients, runtime=Runtime())
+    outbox = outbox_wiring.outbox(
+        OutboxSettings.from_environment(place.variables), clients=place.clients, runtime=Runtime()
+    )
     with outbox.transaction() as tx:
         outbox.stage(event("ann@example.com"), tx)
     place.publish("ann@example.com")

@@ -133,7 +133,7 @@ def configured(world: RecordedProducer, monkeypatch: pytest.MonkeyPatch) -> Reco
     monkeypatch.setenv("CLAIM_CHECK_BUCKET", world.bucket)
     monkeypatch.setenv("CLAIM_CHECK_QUEUE_URL", world.queue_url)
     monkeypatch.setenv("CLAIM_CHECK_BEFORE_SEND_SECONDS", "3600")
-    monkeypatch.setattr("claim_check.aws.wiring.shared", lambda: Clients(boto3.Session()))
+    monkeypatch.setattr("claim_check.publish.wiring.shared", lambda: Clients(boto3.Session()))
     return world
 
 

@@ -22,10 +22,11 @@ import pytest
 from claim_check import Event, Message, PermanentError, Transaction
 from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
-from claim_check.aws.wiring import consumer, outbox, producer, relay
+from claim_check.aws.wiring import consumer, producer
 from claim_check.consume.processor import Handler
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.messages.delivery import Delivery
+from claim_check.outbox.wiring import outbox, relay
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, Destination, ProducerSettings, RelaySettings
 from claim_check.spec.object_keys import id_hash

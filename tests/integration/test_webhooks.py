@@ -14,9 +14,10 @@ import pytest
 
 from claim_check import Event
 from claim_check.aws.session import Clients
-from claim_check.aws.wiring import inbox_table, producer
+from claim_check.aws.wiring import producer
 from claim_check.errors import ErrorCode
 from claim_check.inbox import InboxRow
+from claim_check.inbox_stores import inbox_table
 from claim_check.runtime import Runtime
 from claim_check.settings import PRODUCER_OUTPUT, ProducerSettings, WebhookSettings
 from claim_check.spec.tables import inbox_key

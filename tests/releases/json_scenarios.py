@@ -10,7 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import Mock
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.errors import Unavailable
 from claim_check.outbox.failed import FailedRows
 from claim_check.payloads.writer import PayloadWriter
@@ -59,7 +59,7 @@ def pipeline(cli, **options):
     os.environ |= ConsumerSettings.to_environment(**vars(dlq.settings) | {"load_from": locations})
     cli.clients |= {"sqs": world.described, "s3": world.objects}
     cli.patch.setattr("time.time", world.clock.now)
-    cli.patch.setattr(wiring, "inbox_table", lambda _: dlq.inbox)
+    cli.patch.setattr(inbox_stores, "inbox_table", lambda _: dlq.inbox)
     cli.patch.setattr(DeadLetterQueue, "of", lambda *_, **__: world.dlq())
     cli.patch.setattr(KeptMessages, "of", lambda _, url: KeptMessages(**vars(world.dlq()) | {"url": url}))
     return world
@@ -166,7 +166,7 @@ def rerun_after_a_restore(cli):
     world.dead(1)  # a dead letter is left out
     inboxes = {"former": FakeInboxReader(dict(world.table.rows)), "inbox": world.dlq().inbox}
     world.table.rows.clear()
-    cli.patch.setattr(wiring, "inbox_table", inboxes.get)
+    cli.patch.setattr(inbox_stores, "inbox_table", inboxes.get)
     cli.clients |= {"lambda": FakeLambda(), "cloudformation": FakeStacks()}
     cli.run("inbox rerun --from former", code=1)
     cli.run("inbox rerun --from former --go", code=1)
@@ -194,7 +194,7 @@ def sending(cli):
         return world.table.rows.get(key)
 
     cli.patch.setattr(send, "_producer", lambda _: producer)
-    cli.patch.setattr(wiring, "inbox_table", lambda _: SimpleNamespace(state_row=row_once_processed))
+    cli.patch.setattr(inbox_stores, "inbox_table", lambda _: SimpleNamespace(state_row=row_once_processed))
     arguments = f"{world.file(CORRECTED)} --tenant {TENANT} --type {EVENT_TYPE}"
     for form in ("send", "send --wait"):
         cli.run(form, arguments)
@@ -216,7 +216,7 @@ def status(cli):
         "cloudformation": FakeStacks(),
         "sts": FakeSts(),
     }
-    cli.patch.setattr(wiring, "inbox_table", lambda _: status_world.reader(*rows))
+    cli.patch.setattr(inbox_stores, "inbox_table", lambda _: status_world.reader(*rows))
     cli.run("status", code=1)
 
 

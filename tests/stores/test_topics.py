@@ -13,10 +13,11 @@ from botocore.stub import Stubber
 from claim_check import Event
 from claim_check.aws.session import Clients
 from claim_check.aws.topics import Destinations
-from claim_check.aws.wiring import outbox, producer, relay
+from claim_check.aws.wiring import producer
 from claim_check.errors import InvalidEvent, PublishError, Unavailable
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, SendResult, from_api
 from claim_check.messages.envelope_codec import decode
+from claim_check.outbox.wiring import outbox, relay
 from claim_check.settings import ProducerSettings
 from demo.waiting import wait_until
 from tests.support.outbox_world import event_of, relay_settings

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.settings import UploadSettings
 from claim_check.testing.clock import ManualClock
+from claim_check.uploads import wiring
 from claim_check.uploads.api import GRANT_ROUTE
 from claim_check.uploads.quota import HOUR_SECONDS, hourly_quota
 from tests.support.upload_world import declaration

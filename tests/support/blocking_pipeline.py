@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from typer.testing import CliRunner
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
@@ -30,7 +30,7 @@ class BlockingPipeline:
         monkeypatch.setattr(DeadLetterQueue, "of", classmethod(of))
         monkeypatch.setattr(ConsumerSettings, "from_environment", lambda *_: self.settings)
         monkeypatch.setattr("claim_check_ops.discovery.catalog.Catalog.archive_bucket", lambda *_: None)
-        monkeypatch.setattr(wiring, "inbox_table", lambda _: inbox)
+        monkeypatch.setattr(inbox_stores, "inbox_table", lambda _: inbox)
         monkeypatch.setattr("time.time", world.clock.now)
 
     def consumer(self, handler):

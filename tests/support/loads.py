@@ -4,8 +4,7 @@ import csv
 from collections import Counter
 from contextlib import closing, contextmanager
 
-from claim_check import Event, Table, sql
-from claim_check.aws import wiring
+from claim_check import Event, Table, inbox_stores, sql
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.handler.unit_of_work import unit_of
 from tests.support.stored_data import CONSUMER, EVENT_TYPE, TENANT, Pipeline
@@ -75,7 +74,7 @@ def loading_pipeline(aws, url, monkeypatch):
 
 def unfinished_row(pipeline):
     """The inbox row of the file, which is not completed."""
-    table = wiring.inbox_table(pipeline.database or pipeline.table("inbox"))
+    table = inbox_stores.inbox_table(pipeline.database or pipeline.table("inbox"))
     (row,) = [row for row in table.open_rows(CONSUMER) if row.fingerprint]
     return row
 

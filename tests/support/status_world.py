@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.inbox import InboxRow
 from claim_check.spec import tables
 from claim_check.spec.tables import InboxState
@@ -112,7 +112,7 @@ class Command:
         monkeypatch.setenv("COLUMNS", "200")
         monkeypatch.setattr("time.time", lambda: START)
         monkeypatch.setattr(aws, "client", self.services.client)
-        monkeypatch.setattr(wiring, "inbox_table", lambda _: self.inbox)
+        monkeypatch.setattr(inbox_stores, "inbox_table", lambda _: self.inbox)
 
     def run(self, *arguments: str) -> tuple[int, str, str]:
         """Run a command, and return its exit code and output."""

@@ -21,11 +21,16 @@ from claim_check import Event, PermanentError, settings
 from claim_check.aws import wiring
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.sqs import SqsQueue
+from claim_check.dead_letters import wiring as dead_letters_wiring
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.sweep import Sweep
+from claim_check.reconciliation import wiring as reconciliation_wiring
 from claim_check.runtime import Runtime
 from claim_check.sql import connecting as postgres
+from claim_check.uploads import wiring as uploads_wiring
+from claim_check.webhooks import wiring as webhooks_wiring
 from claim_check.webhooks.https import Answer
 from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.cli import app
@@ -209,7 +214,7 @@ class Pipeline:
         return Runtime(now=lambda: time.time() + self.ahead, telemetry=self.telemetry)
 
     def wired(self, factory, kind, changed, **options):
-        """Call a function from `claim_check.aws.wiring` with the pipeline's variables."""
+        """Call a feature's factory with the pipeline's variables."""
         return factory(kind.from_environment(self.variables(**changed)), runtime=self.runtime, **options)
 
     def command(self, line, *, code=0, **changed):
@@ -253,9 +258,9 @@ class Pipeline:
         queue = settings.ProducerSettings.from_environment(self.variables())
         with (
             mock.patch("claim_check.webhooks.handler.post", post),
-            mock.patch("claim_check.aws.wiring.secret", return_value="master"),
+            mock.patch("claim_check.webhooks.wiring.secret", return_value="master"),
         ):
-            webhooks = wiring.webhooks(own, queue)
+            webhooks = webhooks_wiring.webhooks(own, queue)
             self.handle(lambda message, _: webhooks.handle(message))
 
     def ingest(self, error=None, **changed):
@@ -304,10 +309,12 @@ class Pipeline:
 
     def archive(self):
         self.ahead += 60
-        return self.wired(wiring.dead_letter_job, settings.DeadLetterSettings, {}).run(remaining_seconds=SECONDS)
+        return self.wired(dead_letters_wiring.dead_letter_job, settings.DeadLetterSettings, {}).run(
+            remaining_seconds=SECONDS
+        )
 
     def outbox(self, **changed):
-        return self.wired(wiring.outbox, settings.OutboxSettings, changed)
+        return self.wired(outbox_wiring.outbox, settings.OutboxSettings, changed)
 
     def stage(self, *events, delay=None, **changed):
         """Commit each event to the outbox, with a ``delay`` in seconds if there is one."""
@@ -321,7 +328,7 @@ class Pipeline:
         """Send the rows of the outbox that are due a minute later."""
         self.ahead += 60
         relay_settings = settings.RelaySettings.from_environment(self.variables(**changed))
-        store = wiring.outbox_table(relay_settings.table)
+        store = outbox_wiring.outbox_table(relay_settings.table)
         relay = Relay(store, SqsQueue(self.aws.sqs), relay_settings, runtime=self.runtime)
         if self.database:  # a sweep would wait for new rows
             return relay.run(remaining_seconds=SECONDS)
@@ -329,18 +336,18 @@ class Pipeline:
 
     def failed_rows(self):
         relay_settings = settings.RelaySettings.from_environment(self.variables())
-        store = wiring.outbox_table(relay_settings.table)
+        store = outbox_wiring.outbox_table(relay_settings.table)
         return FailedRows(store, S3ObjectStore(self.aws.s3), relay_settings, runtime=self.runtime)
 
     def ledger_reconciliation(self):
         return self.wired(wiring.ledger_reconciliation, settings.ReconciliationSettings, {})
 
     def reconciler(self):
-        return self.wired(wiring.payload_reconciliation, settings.ReconcilerSettings, {})
+        return self.wired(reconciliation_wiring.payload_reconciliation, settings.ReconcilerSettings, {})
 
     def post(self, path, document, **changed):
         """Call the upload API, and return the response's status and JSON body."""
-        api = self.wired(wiring.upload_api, settings.UploadSettings, changed)
+        api = self.wired(uploads_wiring.upload_api, settings.UploadSettings, changed)
         answer = api.handle({"routeKey": f"POST {path}", "body": json.dumps(document)})
         return answer["statusCode"], json.loads(answer["body"])
 

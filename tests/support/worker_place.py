@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from claim_check import Event
-from claim_check.aws import wiring as aws
+from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.dynamodb.inbox import inbox_row
@@ -107,7 +107,7 @@ class Place:
 
     def send(self, count: int = 1) -> list[str]:
         """Publish events; returns their ids."""
-        producer = aws.producer(
+        producer = wiring.producer(
             ProducerSettings(bucket=self.name, queue_url=self.queue_url, before_send_seconds=3600), clients=self.clients
         )
         names = [f"m{number}" for number in range(count)]

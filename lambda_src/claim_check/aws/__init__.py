@@ -1,1 +1,1 @@
-"""Adapts S3, SQS, SNS, and the other services to the library. Start at `wiring`, which assembles the parts."""
+"""Adapts S3, SQS, SNS, and the other services to the library. Start at `session`, which has the clients."""

@@ -13,7 +13,8 @@ from aws_lambda_powertools.metrics.functions import is_metrics_disabled
 from claim_check import telemetry as rules
 from claim_check.metrics import METRIC_NAMESPACE
 from claim_check.per_process import PerProcess
-from claim_check.runtime import is_in_log_handler
+from claim_check.runtime import Runtime, is_in_log_handler
+from claim_check.settings import TelemetrySettings
 from claim_check.telemetry import Level
 from claim_check.telemetry.gathered_metrics import output_lock
 
@@ -95,3 +96,18 @@ def _logger_of(service: str) -> Logger:
             if logging.getLogger(name).level == logging.NOTSET:
                 logging.getLogger(name).setLevel(logging.INFO)
     return logger
+
+
+def default_runtime(settings: TelemetrySettings, name: str) -> Runtime:
+    """Return the real clock, with logs and metrics for the service that the settings name, or else for ``name``."""
+    return Runtime(telemetry=PowertoolsTelemetry(service=settings.service or name))
+
+
+def consumer_runtime(given: Runtime | None, settings: TelemetrySettings, name: str) -> Runtime:
+    """Return a runtime whose logs survive the application's logging configuration.
+
+    A consumer's failures show only in its logs. A publisher raises its errors, and shares its program's output.
+    """
+    runtime = given or default_runtime(settings, name)
+    runtime.telemetry.keep_logging()
+    return runtime

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from itertools import batched
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +18,7 @@ from claim_check.errors import PublishError, ReceiveRefused, Unavailable
 from claim_check.messages.delivery import Delivery, OutgoingMessage, SendResult, VisibilityChange, from_api, queue_name
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.spec.wire_format import ATTRIBUTE_TRACEPARENT
+lazy from claim_check.aws.session import Clients
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
@@ -145,3 +147,12 @@ def attributes_of(message: OutgoingMessage) -> dict[str, Any]:
         field = "BinaryValue" if isinstance(attribute.value, bytes) else "StringValue"
         attributes[name] = {"DataType": attribute.data_type, field: attribute.value}
     return attributes
+
+
+def queue_at(clients: Clients, url: str | None, *, polling: bool = False) -> SqsQueue:
+    """Return an adapter for the Region of a queue's URL. Pass ``polling`` to receive from it."""
+    region = region_of(url or "")
+    if region is None:
+        return SqsQueue(clients.sqs, polling=clients.sqs_polling if polling else None)
+    sqs = partial(clients.client, "sqs", region=region)
+    return SqsQueue(sqs(), polling=sqs(polling=True) if polling else None)

@@ -1,10 +1,10 @@
-"""The handler that delivers webhooks in a `WebhookDelivery` function."""
+"""The handler that delivers webhooks in a `WebhookDelivery` function. Deployed stacks name it by this path."""
 
 import os
 from functools import cache
 
-from claim_check.aws import wiring
 from claim_check.settings import ProducerSettings, WebhookSettings
+from claim_check.webhooks import wiring
 lazy from claim_check.handler.message import Message
 lazy from claim_check.webhooks import Webhooks
 

@@ -161,7 +161,7 @@ class InboxStore(InboxTable, InboxReader, Protocol):
        ``test_outbox_table.py``, and add its name to ``case`` in ``conftest.py``.
     3. Pass the store to ``die_everywhere`` and ``fail_everywhere`` from ``tests/support/crash_points.py``, as
        ``tests/guarantees/faults/test_statement_boundaries.py`` does.
-    4. Open it in `claim_check.aws.wiring`.
+    4. Open it in `claim_check.inbox_stores`.
     """
 
     def state_row(self, key: str) -> InboxRow | None:

@@ -58,7 +58,7 @@ class PayloadStore:
                 "boto3_session: cannot be combined with objects, which has its own connection. Fix: pass only one"
             )
         if objects is None:
-            from claim_check.aws.wiring import payload_objects  # noqa: PLC0415 - closes a cycle
+            from claim_check.payloads.wiring import payload_objects  # noqa: PLC0415 - closes a cycle
 
             objects = payload_objects(boto3_session)
         self.bucket = bucket

@@ -14,9 +14,9 @@ from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import camel_case, counted, format_duration, iso
 lazy from claim_check.aws.session import shared
-lazy from claim_check.aws.wiring import ledger_reconciliation
 lazy from claim_check.ingest.reconciliation import Difference
 lazy from claim_check.ingest.table import DynamoDbLedger
+lazy from claim_check.ingest.wiring import ledger_reconciliation
 lazy from claim_check.runtime import Runtime
 lazy from claim_check_ops.discovery.catalog import discover
 lazy from claim_check_ops.discovery.components import Ledger

@@ -20,7 +20,7 @@ from claim_check_ops.shell.signals import stopped_by_signals
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import WRONG_USE, AsJson, exit_codes
 from claim_check_ops.shell.text import counted, format_duration
-lazy from claim_check.aws import wiring
+lazy from claim_check.outbox import wiring
 lazy from claim_check.outbox.failed import Decided, FailedRows
 lazy from claim_check.outbox.rows import OutboxRow
 lazy from claim_check.outbox.sweep import Sweep

@@ -31,10 +31,9 @@ from claim_check_ops.shell.progress_line import ProgressLine
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import format_duration
-lazy from claim_check.aws import wiring
 lazy from claim_check.messages.delivery import is_fifo
 lazy from claim_check.payloads.source import Step
-lazy from claim_check.publish import invocation
+lazy from claim_check.publish import invocation, wiring
 lazy from claim_check.publish.producer import Producer
 lazy from claim_check.publish.sender import Published, Unpublished
 lazy from claim_check.runtime import Runtime

@@ -15,7 +15,7 @@ from claim_check_ops.shell.options import parse_seconds, parse_whole_seconds
 from claim_check_ops.shell.process import ForcedExit, health, in_processes, owns_process, run_until_stopped
 from claim_check_ops.shell.signals import terminable_pools
 from claim_check_ops.shell.terminal import exit_codes, warn
-lazy from claim_check.aws import wiring
+lazy from claim_check.worker import wiring
 lazy from claim_check_ops.discovery.catalog import Target, discover
 lazy from claim_check_ops.discovery.components import Consumer
 lazy from claim_check_ops.operations.worker import inherit_variables, worker_settings

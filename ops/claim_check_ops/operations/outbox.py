@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from claim_check.aws import wiring
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import shared
+from claim_check.outbox import wiring
 from claim_check.outbox.failed import Decided, FailedRows
 from claim_check.outbox.rows import OutboxRow, unknown_state_of
 from claim_check.settings import RelaySettings

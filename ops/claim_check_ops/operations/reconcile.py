@@ -9,11 +9,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from claim_check.aws.wiring import outbox_table, payload_reconciliation
 from claim_check.errors import ClaimCheckError, InvalidSetting, ReadRefused, Unavailable
+from claim_check.outbox.wiring import outbox_table
 from claim_check.reconciliation import Finding
 from claim_check.reconciliation.runs import MemoryCheckpoint, Progress
 from claim_check.reconciliation.unreceived import UnreceivedPayload
+from claim_check.reconciliation.wiring import payload_reconciliation
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ReconcilerSettings, RelaySettings
 from claim_check.spec.tables import is_database_url

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import count
 from typing import Any
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.errors import ErrorCode, ReadRefused, Unavailable
 from claim_check.inbox import InboxStore, Status
 from claim_check.inbox.rows import PAUSED, RERUN
@@ -75,7 +75,7 @@ def awaited_behind(
         variables = StateSettings.to_environment(consumer=settings.consumer, table=settings.inbox_table)
         service = settings.service
     found = StateSettings.from_environment(variables)
-    inbox = wiring.inbox_table(found.table)
+    inbox = inbox_stores.inbox_table(found.table)
     states = EventStates(inbox.state_row, consumer=found.consumer)
     start = StartCheck(partial(_function_of, found, destination, target.function))
     before = states.get(str(first.idempotency_key or first.message_id), tenant_id=first.tenant_id)

@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 
 from claim_check.aws.secrets import secret
 from claim_check.aws.session import shared
-from claim_check.aws.wiring import inbox_table
 from claim_check.errors import InvalidSetting
 from claim_check.inbox import InboxRow
+from claim_check.inbox_stores import inbox_table
 from claim_check.spec.object_keys import id_hash, is_name
 from claim_check.spec.tables import inbox_key
 from claim_check.states.query import idempotency_keys

@@ -1,7 +1,7 @@
 """Publishes claims to objects that a producer would never write."""
 
 from claim_check import Claim, Event
-from claim_check.aws.wiring import stack_settings
+from claim_check.publish.wiring import stack_settings
 from claim_check.spec.object_keys import object_key
 from claim_check_ops.operations.verify.consumers import producer_with
 from claim_check_ops.shell.aws import client

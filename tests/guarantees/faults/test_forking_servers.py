@@ -16,8 +16,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from claim_check.aws import wiring
 from claim_check.aws.session import Clients
+from claim_check.outbox import wiring
 from claim_check.settings import RelaySettings
 from claim_check_ops.local.server import signal_group
 from demo.waiting import wait_until

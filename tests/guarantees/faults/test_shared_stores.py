@@ -16,10 +16,10 @@ from typing import NamedTuple
 
 import pytest
 
-from claim_check import Event, Published
-from claim_check.aws import wiring
+from claim_check import Event, Published, inbox_stores
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.messages.envelope_codec import decode
+from claim_check.outbox import wiring
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import KIB, MIB
 from claim_check.sql.connecting import database
@@ -234,7 +234,7 @@ def check_outcomes(pipelines, *, redriven):
 
     states = {row_key(*order.identity): "COMPLETED" for order in done}
     states |= {row_key(*identity): "DEAD_LETTERED" for identity in dead}
-    rows = wiring.inbox_table(pipelines.table, pipelines.clients).rows(list(states))
+    rows = inbox_stores.inbox_table(pipelines.table, pipelines.clients).rows(list(states))
     assert {key: row.state for key, row in rows.items()} == states
 
     messages = pipelines.dead_lettered()

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.aws import wiring
+from claim_check.outbox import wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings
 from claim_check_ops.operations.find import search

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check_ops.shell.text import iso
 from tests.support.simulation.shop import HANDLER, LARGE, inline
 
@@ -29,7 +29,7 @@ def rerun(account):
 
 
 def rows(shop):
-    store = wiring.inbox_table(shop.settings.inbox_table)
+    store = inbox_stores.inbox_table(shop.settings.inbox_table)
     return list(store.changed_rows(after=0, tenants=(), on_skipped=lambda _: None))
 
 
@@ -91,7 +91,7 @@ def test_an_idle_postgresql_inbox_purges_all_expired_rows_when_the_next_message_
     account.wait(seconds=1)
     (old,) = rows(shop)
     for number in range(210):  # more than one statement deletes
-        wiring.inbox_table(store_url).replace(replace(old, key=f"{old.key}{number}"), guard=None)
+        inbox_stores.inbox_table(store_url).replace(replace(old, key=f"{old.key}{number}"), guard=None)
     account.wait(days=39.5)
     if cold_start:
         account.function("consumer").restart()

@@ -4,7 +4,7 @@ import pytest
 from aws_cdk import Duration
 from aws_cdk import aws_s3 as s3
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.errors import CommitFailed
 from claim_check.metrics import Metric
 from claim_check_cdk import FifoOptions
@@ -72,7 +72,7 @@ def load_whose_row_expires(account, shop, *, day, database_url=None):
     shop.dead_letter("file", csv_file(100), good_rows=60)
     shop.deploy(monitored, archive=True, reads_inbox=False)
     account.wait_until(day=day)
-    return wiring.inbox_table(shop.settings.inbox_table)
+    return inbox_stores.inbox_table(shop.settings.inbox_table)
 
 
 def before_renewal(monkeypatch, inbox, action):

@@ -7,8 +7,8 @@ import pytest
 import urllib3
 from aws_cdk import aws_s3 as s3
 
-from claim_check.aws import wiring
 from claim_check.settings import UploadSettings
+from claim_check.uploads import wiring
 from claim_check_cdk import UploadApi
 from claim_check_ops.shell.text import iso
 from tests.support.simulation.shop import HANDLER_PACKAGE, TENANT, Broken, csv_file, pipeline

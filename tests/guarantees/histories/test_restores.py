@@ -12,7 +12,7 @@ from aws_cdk import aws_s3 as s3
 from botocore.exceptions import ClientError
 
 from claim_check import sql
-from claim_check.aws.wiring import inbox_table
+from claim_check.inbox_stores import inbox_table
 from claim_check_cdk import FifoOptions
 from claim_check_ops.shell import terminal
 from tests.support.runbook import commands, section, steps

@@ -11,9 +11,9 @@ from aws_cdk import aws_kms as kms
 from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
-from claim_check.aws import wiring
 from claim_check.metrics import METRIC_NAMESPACE, Metric
 from claim_check.outbox import Outbox as StagingOutbox
+from claim_check.outbox import wiring
 from claim_check.settings import ConsumerSettings, OutboxSettings, RelaySettings
 from claim_check_cdk import (
     ClaimCheckPipeline,

@@ -19,6 +19,7 @@ from claim_check import Event
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import PRODUCER_OUTPUT, OutboxSettings, ProducerSettings, ReconciliationSettings
 from claim_check_ops.local.monitoring import QueueMetrics
@@ -131,7 +132,7 @@ def test_the_runbook_recovers_a_lagging_outbox(large_shop: Shop) -> None:
         OutboxSettings.from_environment(shop.variables("outboxRelay")),
         Runtime(now=lambda: time.time() - 300),
     )
-    outbox = wiring.outbox(settings, clients=Clients(shop.aws.session), runtime=earlier)
+    outbox = outbox_wiring.outbox(settings, clients=Clients(shop.aws.session), runtime=earlier)
     with outbox.transaction() as tx:
         for number in range(12):
             outbox.stage(order(f"o-{number}"), tx)

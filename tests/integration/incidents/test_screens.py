@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 import urllib3
 
-from claim_check.aws import wiring
 from claim_check.aws.session import Clients
+from claim_check.outbox import wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings, OutboxSettings
 from claim_check_ops.local.monitoring import monitored

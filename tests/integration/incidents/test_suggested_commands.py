@@ -14,9 +14,9 @@ import aws_cdk as cdk
 import pytest
 from constructs import Construct
 
-from claim_check.aws import wiring
 from claim_check.aws.session import Clients, shared
 from claim_check.aws.sqs import SqsQueue
+from claim_check.outbox import wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings, OutboxSettings, WebhookSettings
 from claim_check.testing import run_exported

@@ -4,9 +4,9 @@ import re
 from contextlib import suppress
 from functools import cache
 
-from claim_check.aws.wiring import inbox_table
 from claim_check.errors import PermanentError
 from claim_check.inbox.rows import ERASED, NEVER
+from claim_check.inbox_stores import inbox_table
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.payload_kinds import Claim
 from claim_check.settings import ConsumerSettings

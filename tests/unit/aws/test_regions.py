@@ -6,12 +6,13 @@ import boto3
 import pytest
 
 from claim_check import Event, Producer, PublishError
-from claim_check.aws import wiring
 from claim_check.aws.regions import region_of
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.errors import ReceiveRefused
 from claim_check.messages.delivery import OutgoingMessage
+from claim_check.publish import wiring as publish_wiring
+from claim_check.worker import wiring as worker_wiring
 from tests.support.harness import settings
 from tests.support.scripted_aws import scripted_aws
 
@@ -75,14 +76,14 @@ def test_a_producer_sends_to_the_region_of_its_destination(aws, destination, reg
 
 
 def test_a_relay_sends_to_queues_in_several_regions(aws):
-    sender = wiring._sender(shared(), TOKYO, IRELAND)
+    sender = publish_wiring.sender(shared(), TOKYO, IRELAND)
     for queue in (TOKYO, IRELAND):
         sender.send_batch(queue, [MESSAGE])
     assert [request.region for request in aws.requests] == ["ap-northeast-1", "eu-west-1"]
 
 
 def test_a_worker_receives_and_deletes_in_the_region_of_its_queue(aws):
-    queue = wiring.polled_queue(settings(queue_url=TOKYO), shared())
+    queue = worker_wiring.polled_queue(settings(queue_url=TOKYO), shared())
     queue.receive_batch(TOKYO, **RECEIVE)
     queue.delete_batch(TOKYO, ["handle"])
     assert [request.region for request in aws.requests] == ["ap-northeast-1"] * 2

@@ -15,11 +15,11 @@ from botocore import auth
 from botocore.exceptions import CredentialRetrievalError, TokenRetrievalError
 
 from claim_check import AccessDenied, PayloadStore
-from claim_check.aws import wiring
 from claim_check.aws.bucket_encryption import BucketEncryption
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients, shared
 from claim_check.errors import PublishError, Unavailable
+from claim_check.payloads import wiring
 from tests.support.https_server import https_server
 from tests.support.scripted_aws import scripted_aws
 

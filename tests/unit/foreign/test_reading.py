@@ -349,7 +349,7 @@ def test_a_decoder_error_dead_letters_only_that_message(decoder, code, cause):
 @pytest.mark.slow
 def test_importing_the_consumer_does_not_import_the_claim_check_foreign_package():
     program = (
-        "import sys, claim_check.aws.wiring, claim_check.consume.processor, claim_check.aws.tenants;"
+        "import sys, claim_check.consume.wiring, claim_check.consume.processor, claim_check.aws.tenants;"
         "assert not {'claim_check.foreign', 'claim_check.foreign.extended_client'} & sys.modules.keys()"
     )
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0

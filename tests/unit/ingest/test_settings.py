@@ -108,7 +108,7 @@ def _loaded(module: str) -> set[str]:
 
 def test_importing_the_handlers_and_wiring_modules_does_not_load_the_ingest_package() -> None:
     """Cold starts: what is not used is not imported."""
-    found = _loaded("claim_check.handlers, claim_check.aws.wiring")
+    found = _loaded("claim_check.handlers, claim_check.consume.wiring")
     assert not {name for name in found if "ingest" in name or "ledger" in name}
 
 

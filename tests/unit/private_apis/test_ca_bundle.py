@@ -71,7 +71,7 @@ def test_ten_connections_read_the_bundle_once(bundle, reads):
 
 
 def test_a_consumer_reads_the_ca_bundle_once_per_service_for_a_batch_of_ten_messages(bundle, reads, monkeypatch):
-    monkeypatch.setattr(wiring, "shared", cache(Clients))
+    monkeypatch.setattr("claim_check.publish.wiring.shared", cache(Clients))
     settings = ConsumerSettings.from_environment(peers.SETTINGS | peers._IN_LAMBDA)
     consumer = wiring.consumer(settings, handler=lambda message, _: message.read())
     handle(consumer, [claim_record("bench", str(number), len(PAYLOAD)) for number in range(10)])

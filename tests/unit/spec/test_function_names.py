@@ -4,8 +4,8 @@ import json.decoder
 
 import pytest
 
-from claim_check.aws.wiring import load
 from claim_check.errors import InvalidSetting
+from claim_check.handler.loading import load
 from claim_check.spec.function_names import names_a_function
 
 

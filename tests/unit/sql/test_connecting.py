@@ -18,8 +18,8 @@ import trustme
 from botocore.exceptions import ClientError
 
 from claim_check.aws.session import Clients, shared
-from claim_check.aws.wiring import inbox_table
 from claim_check.errors import InvalidSetting, Unavailable
+from claim_check.inbox_stores import inbox_table
 from claim_check.sql import Database
 from claim_check.sql import connecting as postgres
 from claim_check.sql.connecting import database, parse_url

@@ -5,7 +5,7 @@ from functools import cache, partial
 from itertools import accumulate
 from typing import Final, get_args
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
@@ -43,7 +43,7 @@ def catch_up(
     on_progress: Callable[[str], None],
 ) -> Findings:
     """Compare a consumer's files with its inbox. Unless it's a dry run, then enqueue the missed ones."""
-    store = wiring.inbox_table(settings.inbox_table)
+    store = inbox_stores.inbox_table(settings.inbox_table)
     run = CatchUp(
         settings=settings,
         s3=shared().s3,

@@ -16,19 +16,20 @@ from botocore.exceptions import ClientError
 
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients, shared
-from claim_check.aws.wiring import inbox_table, polled_queue
 from claim_check.dead_letters.archive import ArchivedMessage, DeadLetterArchive
 from claim_check.dead_letters.backlog import Backlog
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check.inbox import Inbox, InboxRow, InboxStore
+from claim_check.inbox_stores import inbox_table
 from claim_check.messages.delivery import Delivery, MessageQueue, is_fifo, queue_name
 from claim_check.messages.payload_kinds import Inline
 from claim_check.payloads.objects import ObjectStore
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings
 from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
+from claim_check.worker.wiring import polled_queue
 from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.components import Consumer, Ingest
 from claim_check_ops.operations.dlq.ingests import NoRows, NotificationInspector, queue_settings

@@ -13,11 +13,12 @@ from urllib.parse import urlsplit
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.session import shared
-from claim_check.aws.wiring import inbox_table, outbox_table
 from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check.inbox import Inbox, InboxReader, InboxRow, Status
+from claim_check.inbox_stores import inbox_table
 from claim_check.outbox.rows import OutboxRow, OutboxStore
+from claim_check.outbox.wiring import outbox_table
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, RelaySettings, WebhookSettings
 from claim_check.spec.object_keys import is_name, key_hash, parse_object_key, tenant_prefix

@@ -13,8 +13,9 @@ from functools import partial
 from itertools import islice, product
 from typing import Final
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.errors import ClaimCheckError
+from claim_check.outbox import wiring
 from claim_check.outbox.rows import OutboxRow, own_destinations
 from claim_check.spec import tables
 from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, UNNAMED, Target, discover
@@ -136,7 +137,7 @@ def _search_consumers(
             with reading.part(consumer.name, "the dead-letter queue"):
                 consumer.read_dead_letters(archive_of(settings.dlq_url), with_rows=settings.inbox_table in readable)
         if settings.inbox_table in readable:
-            read_files(consumer, wiring.inbox_table(settings.inbox_table), all_locations=all_locations)
+            read_files(consumer, inbox_stores.inbox_table(settings.inbox_table), all_locations=all_locations)
     return [event for consumer in consumers for event in consumer.events()]
 
 
@@ -144,7 +145,7 @@ def _read_inbox(reading: Reading, table: str, consumers: Sequence[ConsumerSearch
     selection = reading.selection
     readable = False
     with reading.part(", ".join(consumer.name for consumer in consumers), "the inbox") as meter:
-        inbox = wiring.inbox_table(table)
+        inbox = inbox_stores.inbox_table(table)
         for consumer in consumers:  # read unfinished rows first, so that the row limit only cuts off finished ones
             name = consumer.settings.consumer
             for row in selection.event_ids.rows_by_key(inbox, [name], selection.tenants):
@@ -179,7 +180,7 @@ def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> lis
         seen.update(consumer.settings.tenants)
     for table in {consumer.settings.inbox_table for consumer in consumers}:
         with suppress(ClaimCheckError):  # the suggestions are optional
-            rows = wiring.inbox_table(table).changed_rows(after=0.0, tenants=(), on_skipped=lambda _: None)
+            rows = inbox_stores.inbox_table(table).changed_rows(after=0.0, tenants=(), on_skipped=lambda _: None)
             seen.update(row.tenant_id for row in islice(rows, _SAMPLE_ROWS) if row.tenant_id)
     unknown = wanted - seen
     if not unknown:

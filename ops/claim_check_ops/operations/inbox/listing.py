@@ -5,7 +5,7 @@ import time
 from itertools import islice
 from typing import Any, NamedTuple
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.inbox import InboxRow
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.tables import InboxState
@@ -15,7 +15,7 @@ from claim_check_ops.operations.events.selection import Selection
 
 
 def rows_with_id(settings: ConsumerSettings, identity: str, *, tenant: str | None, max_rows: int) -> list[InboxRow]:
-    store = wiring.inbox_table(settings.inbox_table)
+    store = inbox_stores.inbox_table(settings.inbox_table)
     consumer, blocks = settings.consumer, settings.dlq_url is None
     rows = find(store, identity, consumer=consumer, tenant=tenant, max_rows=max_rows, with_rejections=blocks)
     return rows or find_completed(store, identity, consumer=consumer, tenant=tenant, max_rows=max_rows)
@@ -44,7 +44,7 @@ def unfinished_rows(
     max_rows: int,
 ) -> UnfinishedRows:
     now = time.time()
-    open_rows = wiring.inbox_table(settings.inbox_table).open_rows(settings.consumer, state=state)
+    open_rows = inbox_stores.inbox_table(settings.inbox_table).open_rows(settings.consumer, state=state)
     read = list(islice(open_rows, max_rows + 1))
     matching = [row for row in read[:max_rows] if selection.has_row(row)]
     if stuck_after is not None:

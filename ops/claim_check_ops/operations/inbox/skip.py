@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.errors import ClaimCheckError, ErrorCode, InvalidSetting
 from claim_check.inbox import Inbox, InboxRow, Status
 from claim_check.inbox.kept_messages import COPY_BYTES
@@ -60,7 +60,7 @@ def skip_event(
     settings: ConsumerSettings, identity: str, *, tenant: str | None = None, note: str, dry_run: bool = False
 ) -> InboxRow:
     """Mark a failed event as completed without running its handler, and return its row from before the change."""
-    store = wiring.inbox_table(settings.inbox_table)
+    store = inbox_stores.inbox_table(settings.inbox_table)
     now = time.time()
     named = find(store, identity, consumer=settings.consumer, tenant=tenant, with_rejections=settings.dlq_url is None)
     rows = [row for row in named if can_be_skipped(row, now)]

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Self, cast
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.aws.account import is_not_found
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.errors import ClaimCheckError, InvalidSetting, Unavailable
@@ -27,6 +27,7 @@ from claim_check.inbox import InboxRow
 from claim_check.inbox import Status as RowStatus
 from claim_check.messages.delivery import queue_name
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
+from claim_check.outbox import wiring
 from claim_check.outbox.rows import OutboxRow, own_destinations
 from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
@@ -340,7 +341,7 @@ def _read_skips(facts: QueueFacts) -> float | None:
     settings = facts.settings
     if not isinstance(settings, ConsumerSettings) or not checks.skip_could_explain(facts):
         return None
-    store = wiring.inbox_table(settings.inbox_table)
+    store = inbox_stores.inbox_table(settings.inbox_table)
     delay = DEFAULT_BACKOFF.cap
     rows = some_completed_rows(store, settings.consumer, after=facts.now - delay, max_rows=lookup.MAX_ROWS)
     return max((row.updated_at + delay for row in rows if row.status is RowStatus.SKIPPED), default=None)
@@ -349,7 +350,7 @@ def _read_skips(facts: QueueFacts) -> float | None:
 def _read_inbox(settings: ConsumerSettings | IngestSettings) -> list[InboxRow]:
     if not isinstance(settings, ConsumerSettings):
         return []
-    store = wiring.inbox_table(settings.inbox_table)
+    store = inbox_stores.inbox_table(settings.inbox_table)
     return _rows_in(_UNFINISHED, lambda state: store.open_rows(settings.consumer, state=state))
 
 
@@ -358,7 +359,7 @@ def _read_dead_rows(settings: ConsumerSettings | IngestSettings, dlq: aws.Queue 
     if not isinstance(settings, ConsumerSettings) or dlq is None:
         return []
     try:
-        rows = wiring.inbox_table(settings.inbox_table).open_rows(settings.consumer, state="DEAD_LETTERED")
+        rows = inbox_stores.inbox_table(settings.inbox_table).open_rows(settings.consumer, state="DEAD_LETTERED")
         return [row.without_copy() for row in islice(rows, MAX_ROWS)]
     except ClaimCheckError:
         if dlq.total:
@@ -531,7 +532,7 @@ def _former_consumers(table: str, consumers: Iterable[ConsumerSettings]) -> list
     """Return a status report entry for each consumer that is no longer deployed, but still has rows in an inbox."""
     present = {consumer.consumer for consumer in consumers if _address(consumer.inbox_table) == _address(table)}
     try:
-        names = wiring.inbox_table(table).consumers(rows=100) - present
+        names = inbox_stores.inbox_table(table).consumers(rows=100) - present
     except ClaimCheckError:  # `grant_operator` doesn't allow scans, and other checks report an unreachable inbox
         return []
     return [Component(kind="consumer", name=name, findings=list(checks.renamed_consumer(present))) for name in names]

@@ -8,17 +8,18 @@ from typing import Any, Final
 
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
-from claim_check.aws.wiring import inbox_table, producer
 from claim_check.consume.payload_reader import check_content_type
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ErrorCode, UnsupportedContentType
 from claim_check.inbox import InboxReader, InboxRow
+from claim_check.inbox_stores import inbox_table
 from claim_check.messages.delivery import is_event_bus, is_fifo
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads.source import is_json_type
 from claim_check.publish.producer import Producer
 from claim_check.publish.sender import Published
+from claim_check.publish.wiring import producer
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.spec.object_keys import object_key

@@ -8,12 +8,12 @@ from functools import cached_property
 from botocore.exceptions import ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check.aws.wiring import outbox_table
 from claim_check.errors import InvalidEvent
 from claim_check.messages.delivery import is_event_bus
 from claim_check.messages.event import Event
 from claim_check.outbox import Outbox
 from claim_check.outbox.rows import OutboxRow
+from claim_check.outbox.wiring import outbox_table
 from claim_check.settings import RelaySettings
 from claim_check.spec.object_keys import id_hash
 from claim_check.spec.tables import outbox_key

@@ -12,10 +12,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from claim_check.aws import wiring
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.inbox import InboxRow
 from claim_check.messages.delivery import is_fifo
+from claim_check.outbox import wiring
 from claim_check.outbox.rows import OutboxRow
 from claim_check.settings import ConsumerSettings, ProducerSettings, RelaySettings
 from claim_check.spec import tables

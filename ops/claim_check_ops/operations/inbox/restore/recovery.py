@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, Literal
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.errors import AccessDenied, ClaimCheckError, InvalidSetting, ReadRefused
 from claim_check.inbox import InboxRow, InboxStore
 from claim_check.messages.payload_kinds import PinnedClaim
@@ -81,7 +81,7 @@ def find_missing(former: str, wanted: CompletedEvents, events: KeptMessages) -> 
         raise InvalidSetting(_IS_LIVE + (_TWO_TUNNELS if is_database_url(former) else ""))
     with events.observer.reading() as show:
         comparison = InboxComparison(events.settings, wanted, now=events.runtime.now(), on_progress=show)
-        missing = comparison.missing(wiring.inbox_table(former), events.inbox)
+        missing = comparison.missing(inbox_stores.inbox_table(former), events.inbox)
         if relation == "unknown" and not (missing.undone or missing.rows or missing.left_out):
             raise InvalidSetting(_MAY_BE_LIVE)
         outboxes = compare_with_outboxes(missing, events, is_named=bool(wanted.selection.ids), on_progress=show)

@@ -67,7 +67,7 @@ class Command:
         monkeypatch.setattr("claim_check_ops.operations.send_outcomes._OUTCOME_POLLING", Backoff(base=0.001, cap=0.001))
         monkeypatch.setattr(Inventory, "_listed", property(lambda _: self._functions()))
         monkeypatch.setattr(Inventory, "named", lambda _, name: self._functions(name))
-        monkeypatch.setattr("claim_check.aws.wiring.inbox_table", self._inbox_table)
+        monkeypatch.setattr("claim_check.inbox_stores.inbox_table", self._inbox_table)
 
     def _functions(self, name=None):
         return [function for function in self.functions if name in {None, function.name}]

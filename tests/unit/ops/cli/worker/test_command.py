@@ -70,7 +70,7 @@ def test_the_tracer_captures_no_responses_unless_the_user_says_so(monkeypatch, g
         raise InvalidSetting(f"captures: {os.environ[name]}")
 
     name = "POWERTOOLS_TRACER_CAPTURE_RESPONSE"
-    monkeypatch.setattr("claim_check.aws.wiring.worker", make)
+    monkeypatch.setattr("claim_check.worker.wiring.worker", make)
     assert f"captures: {seen}" in run(*HANDLER, environment={**ENVIRONMENT, name: given})[1]
 
 
@@ -88,7 +88,7 @@ class Fake:
         self.made: dict[str, Any] = {}
 
     def make(self, settings: Any, **options: Any) -> Fake:
-        """Stand in for `claim_check.aws.wiring.worker`."""
+        """Stand in for `claim_check.worker.wiring.worker`."""
         self.made = {"settings": settings, **options}
         return self
 
@@ -101,7 +101,7 @@ class Fake:
 
 def with_fake(monkeypatch: pytest.MonkeyPatch, act: Callable[[Fake], None], *options: str) -> tuple[Fake, int, str]:
     fake = Fake(act)
-    monkeypatch.setattr("claim_check.aws.wiring.worker", fake.make)
+    monkeypatch.setattr("claim_check.worker.wiring.worker", fake.make)
     return fake, *run(*HANDLER, *options)
 
 
@@ -175,7 +175,7 @@ def inherit(monkeypatch, variables, observe):
     function = DeployedFunction("scans-function", ENVIRONMENT | variables)
     monkeypatch.setattr(Catalog, "one", lambda *_: Consumer([function]))
     seen = []
-    monkeypatch.setattr("claim_check.aws.wiring.worker", lambda *_, **__: seen.append(observe()) or Fake(id))
+    monkeypatch.setattr("claim_check.worker.wiring.worker", lambda *_, **__: seen.append(observe()) or Fake(id))
     with patch.dict(os.environ, {"COLOR": "shell", "AWS_DEFAULT_REGION": "us-east-1"}, clear=True):
         result = CliRunner().invoke(app, ["worker", *HANDLER, "--consumer", "Shop/scans"])
     time.tzset()
@@ -231,7 +231,7 @@ def test_rejected_receive_exits_with_1(monkeypatch: pytest.MonkeyPatch) -> None:
 )
 def test_the_worker_takes_one_message_unless_its_concurrency_is_over_1(monkeypatch, variables, options, expected):
     fake = Fake(lambda _: None)
-    monkeypatch.setattr("claim_check.aws.wiring.worker", fake.make)
+    monkeypatch.setattr("claim_check.worker.wiring.worker", fake.make)
     run(*HANDLER, *options, environment=ENVIRONMENT | variables)
     assert (fake.made["settings"].one_message, fake.made["settings"].concurrency) == expected
 

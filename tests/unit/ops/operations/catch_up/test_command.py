@@ -38,7 +38,7 @@ def catch_up(world, monkeypatch):
     monkeypatch.setattr(findings, "shared", lambda: SimpleNamespace(s3=world.objects, sqs=None))
     monkeypatch.setattr(findings, "SqsQueue", lambda _: world.queue)
     monkeypatch.setattr(findings, "Runtime", world.clock.runtime)
-    monkeypatch.setattr(findings.wiring, "inbox_table", lambda _: SimpleNamespace(rows=rows))
+    monkeypatch.setattr(findings.inbox_stores, "inbox_table", lambda _: SimpleNamespace(rows=rows))
 
     def rows(keys):
         return {key: world.table.rows[key] for key in keys if key in world.table.rows}
@@ -283,7 +283,7 @@ def test_the_command_reports_a_partly_loaded_file_after_an_operator_skips_it(wor
 
 
 def test_catch_up_removes_the_expiry_from_old_inbox_rows_only_with_the_go_flag(world, catch_up, monkeypatch):
-    monkeypatch.setattr(findings.wiring, "inbox_table", lambda _: FakeInboxReader(world.table.rows))
+    monkeypatch.setattr(findings.inbox_stores, "inbox_table", lambda _: FakeInboxReader(world.table.rows))
     world.receive(notification(world.drop("acme/loaded")))
     options = [(), ("--go",), ()]
     assert [catch_up("--json", *go, load_from=locations("name"))["expiring"] for go in options] == [1, 1, 0]

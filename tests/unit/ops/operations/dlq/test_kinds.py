@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import pytest
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.errors import Unavailable
 from claim_check.inbox.rows import RERUN, Status
 from claim_check.messages.delivery import queue_name
@@ -240,8 +240,8 @@ def test_delete_marks_a_row_in_postgresql_if_its_role_may(world, command, monkey
         connection.execute(f"CREATE ROLE {role} IN ROLE pg_read_all_data{', pg_write_all_data' * is_allowed}")
     as_operator = f"{store_url}{'&' if '?' in store_url else '?'}options=-crole%3D{role}"
     with closing(database(as_operator)):
-        wiring.inbox_table(store_url).replace(row, guard=None)
-        dlq = replace(world.dlq(), inbox=wiring.inbox_table(as_operator))
+        inbox_stores.inbox_table(store_url).replace(row, guard=None)
+        dlq = replace(world.dlq(), inbox=inbox_stores.inbox_table(as_operator))
         monkeypatch.setattr(world, "dlq", lambda: dlq)
         assert ("Warning" in command.run("delete", *EVERYTHING, "--go")) != is_allowed
         assert (dlq.inbox.rows([row.key])[row.key].status is Status.DELETED) == is_allowed

@@ -12,12 +12,13 @@ import pytest
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 
-from claim_check import Event, PermanentError
+from claim_check import Event, PermanentError, inbox_stores
 from claim_check.aws import wiring
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.inbox import Status
 from claim_check.messages.delivery import from_api, queue_name
+from claim_check.outbox import wiring as outbox_wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, OutboxSettings, ProducerSettings, WebhookSettings
 from claim_check.spec.object_keys import id_hash, object_key
@@ -94,7 +95,7 @@ class Account(SharedPipelines):
         self.aws.sqs.delete_message(QueueUrl=self.queues["orders"], ReceiptHandle=message["ReceiptHandle"])
         (dead,) = self.receive(self.dlq, release=True)
         self.archive.put(ArchivedMessage.of(from_api(dead, queue=queue_name(self.dlq)), now=Runtime().now()))
-        outbox = wiring.outbox(OutboxSettings.from_environment(variables), **services)
+        outbox = outbox_wiring.outbox(OutboxSettings.from_environment(variables), **services)
         with outbox.transaction() as tx:
             outbox.stage(event, tx)
         key = object_key(tenant_id=self.tenant, event_type="Placed", idempotency_key="1", sha256="0" * 64)
@@ -104,13 +105,13 @@ class Account(SharedPipelines):
     def places(self):
         """Return the places that still have the tenant's data."""
         key = row_key("orders", self.tenant, "1")
-        row = wiring.inbox_table(self.table, self.clients).rows([key])[key]
+        row = inbox_stores.inbox_table(self.table, self.clients).rows([key])[key]
         has_data = {
             "queue": get_queue(self.aws.sqs, self.dlq).total,
             "archive": self.archive.count(queue_name(self.dlq)),
             "dead-lettered row": row.message or row.status not in {Status.DELETED, Status.ERASED},
             "inbox": row.status is not Status.ERASED,
-            "outbox": wiring.outbox_table(self.outboxes["orders"], self.clients).rows([key]),
+            "outbox": outbox_wiring.outbox_table(self.outboxes["orders"], self.clients).rows([key]),
             "payload": self.tenant in str(self.aws.s3.list_object_versions(Bucket=self.bucket)),
             "upload": self.tenant in str(self.aws.s3.list_multipart_uploads(Bucket=self.bucket)),
             "endpoint": list(self.endpoints.ids(self.tenant)),
@@ -228,7 +229,7 @@ def test_erase_finds_the_unsent_row_of_a_removed_destination(account, ids):
 
 @pytest.mark.parametrize("ids", ["", "--id 1"])
 def test_erase_finds_the_delayed_event_of_a_removed_destination(account, ids):
-    store = wiring.outbox_table(account.outboxes["orders"], account.clients)
+    store = outbox_wiring.outbox_table(account.outboxes["orders"], account.clients)
     (row,) = store.rows([row_key("orders", account.tenant, "1")]).values()
     key = row_key("old", account.tenant, "1")
     with store.transaction(Runtime()) as tx:

@@ -8,8 +8,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from claim_check import Event
-from claim_check.aws import wiring
+from claim_check import Event, inbox_stores
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import AlreadyStaged, Unavailable
 from claim_check.handler.message import Message
@@ -318,7 +317,7 @@ def test_an_event_is_rerun_with_its_newest_payload(command: Command) -> None:
 def test_a_group_continues_when_the_event_that_blocks_it_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
     command = Command(monkeypatch, fifo=True)
     world = command.world
-    monkeypatch.setattr(wiring, "inbox_table", lambda _: command.inbox())
+    monkeypatch.setattr(inbox_stores, "inbox_table", lambda _: command.inbox())
     monkeypatch.setattr("claim_check_ops.operations.inbox.skip.time.time", world.clock.now)
 
     def handler(message: Message, tx: Transaction) -> None:

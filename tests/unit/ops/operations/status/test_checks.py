@@ -8,10 +8,11 @@ from unittest.mock import patch
 
 import pytest
 
-from claim_check.aws import wiring
+from claim_check import inbox_stores
 from claim_check.errors import ErrorCode
 from claim_check.inbox import InboxRow
 from claim_check.inbox.rows import FILE_ID_PREFIX
+from claim_check.outbox import wiring
 from claim_check.outbox.rows import OutboxRow
 from claim_check.settings import ConsumerSettings, IngestSettings, ProducerSettings, RelaySettings, WebhookSettings
 from claim_check.spec.tables import InboxState, OutboxState
@@ -63,7 +64,7 @@ def seen(
     services = Services(FakeSqs(queues or {}, missing=missing), FakeCloudWatch(metrics))
     services.functions.mappings = list(polling)
     functions = [DeployedFunction(function, VARIABLES | (variables or {}))]
-    with patch.object(wiring, "inbox_table", lambda _: reader(*rows)):
+    with patch.object(inbox_stores, "inbox_table", lambda _: reader(*rows)):
         (found,) = read_component(Consumer(functions), services.region(**how))
     return found
 
@@ -441,7 +442,7 @@ def test_worker_is_not_reported_as_stopped_without_evidence(rows, depth, metrics
     ids=["on Fargate", "elsewhere"],
 )
 def test_stopped_worker_finding_suggests_reading_logs_or_starting_a_worker(monkeypatch, log_group, command) -> None:
-    monkeypatch.setattr(wiring, "inbox_table", lambda _: reader())
+    monkeypatch.setattr(inbox_stores, "inbox_table", lambda _: reader())
     metrics = FakeCloudWatch({("documents", "ApproximateNumberOfMessagesVisible"): [1] * 6})
     variables = VARIABLES | {"CLAIM_CHECK_SERVICE": "Shop/scans"}
     deployment = DeployedFunction(None, variables, log_group=log_group, worker="Shop/scans")
