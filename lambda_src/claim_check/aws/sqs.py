@@ -14,11 +14,11 @@ from botocore.exceptions import BotoCoreError, ClientError
 from claim_check.aws.batch_answers import results_by_id, send_once
 from claim_check.aws.failures import code_of, credentials_fix, key_fix, kind_of
 from claim_check.aws.regions import region_of
+from claim_check.aws.session import Clients
 from claim_check.errors import PublishError, ReceiveRefused, Unavailable
 from claim_check.messages.delivery import Delivery, OutgoingMessage, SendResult, VisibilityChange, from_api, queue_name
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.spec.wire_format import ATTRIBUTE_TRACEPARENT
-lazy from claim_check.aws.session import Clients
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient

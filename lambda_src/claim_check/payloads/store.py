@@ -19,6 +19,7 @@ from claim_check.spec.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
 from claim_check.spec.wire_format import Compression
 lazy from claim_check.messages.envelope import Envelope
 lazy from claim_check.payloads.records import envelope_in
+lazy from claim_check.payloads.wiring import payload_objects
 
 EVENT_TYPE: Final = "Payload"
 """The event type used in the object keys of payloads that don't belong to an event."""
@@ -58,8 +59,6 @@ class PayloadStore:
                 "boto3_session: cannot be combined with objects, which has its own connection. Fix: pass only one"
             )
         if objects is None:
-            from claim_check.payloads.wiring import payload_objects  # noqa: PLC0415 - closes a cycle
-
             objects = payload_objects(boto3_session)
         self.bucket = bucket
         self._objects = objects

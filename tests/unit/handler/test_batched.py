@@ -510,5 +510,8 @@ def test_a_call_on_the_event_loop_is_rejected_even_for_one_message():
 
 
 def test_a_consumer_that_does_not_batch_never_imports_the_collector():
-    program = "import sys, claim_check.consume.wiring, claim_check.handlers; print('claim_check.handler.batched' in sys.modules)"
+    program = (
+        "import sys, claim_check.consume.wiring, claim_check.handlers;"
+        "print('claim_check.handler.batched' in sys.modules)"
+    )
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"
