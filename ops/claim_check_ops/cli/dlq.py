@@ -21,15 +21,15 @@ from claim_check_ops.discovery.catalog import Target
 from claim_check_ops.operations.dlq.listing import (
     DEFAULT_SAMPLE,
     ConsumerListing,
+    ListedMessage,
     Listing,
     list_consumer,
     list_messages,
     several_consumers,
     show_message,
-    suggests_replace,
 )
 from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Observer, Sample, find_dlq
-from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Plan, Preview, plan_document
+from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Estimate, Plan, Preview, plan_document
 from claim_check_ops.operations.dlq.replacement import Outcome, Replacement, Result, find_messages
 from claim_check_ops.operations.dlq.selecting import NoSuchMessage, unmatched_ids
 from claim_check_ops.operations.dlq.sending import OnProgress, RedriveOptions
@@ -50,12 +50,13 @@ from claim_check_ops.shell.options import (
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
-from claim_check_ops.shell.text import camel_case, common_text, counted, format_size
+from claim_check_ops.shell.text import camel_case, common_text, counted, format_duration, format_size
 lazy from claim_check.dead_letters.exported import ENVELOPE_FILE, MESSAGE_FILE, UNVERIFIED_PAYLOAD_FILE
 lazy from claim_check_ops.operations.dlq import views
 lazy from claim_check_ops.operations.dlq.announcement import stop_all
 lazy from claim_check_ops.operations.dlq.deletion import Deleted, delete, inbox_warning
 lazy from claim_check_ops.operations.dlq.export import Export, check_new, export_message, find_message
+lazy from claim_check_ops.operations.dlq.groups import Group, Replaceable, suggests_replace
 lazy from claim_check_ops.operations.dlq.pace import Limit
 lazy from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
 lazy from claim_check_ops.operations.dlq.redrive import plan as plan_redrive
@@ -65,13 +66,12 @@ lazy from claim_check_ops.operations.dlq.summaries import (
     PARTICIPLES,
     REDRIVE_NEEDS_A_CHANGE,
     by_cause,
-    estimate,
-    file_is_at_fault,
+    estimate_in_words,
     group_facts,
     report_lines,
     why_it_stays,
 )
-lazy from claim_check_ops.operations.dlq.views import Document, Verb
+lazy from claim_check_ops.operations.dlq.views import Verb
 lazy from claim_check_ops.operations.events.advice import committed_items
 
 app = typer.Typer(
@@ -326,75 +326,74 @@ def _listing_parts(found: Listing, *, is_filtered: bool, reveal: bool) -> Iterat
         yield "To see the names of files, add --reveal."
 
 
-def group_lines(document: Document) -> Iterator[str]:
-    yield from wrapped(": ".join(filter(None, (f"{document['messages']:,} {document['reason']}", document["error"]))))
-    for line in group_facts(document):
+def group_lines(group: Group) -> Iterator[str]:
+    yield from wrapped(": ".join(filter(None, (f"{group.messages:,} {group.reason}", group.error))))
+    for line in group_facts(group):
         yield from wrapped(line, indent=4)
-    for address in document["files"] or ():
+    for address in group.files or ():
         yield f"    File: {address}"
-    if document["files"] and document["moreFiles"]:
+    if group.files and group.has_more_files:
         yield from wrapped("There are more files; --messages lists all.", indent=4)
-    if file_is_at_fault(document):
-        which = "the file" if document["messages"] == 1 else "each file (--messages lists their IDs)"
+    if group.replaceable and group.file_is_at_fault:
+        which = "the file" if group.messages == 1 else "each file (--messages lists their IDs)"
         yield from wrapped(f"Correct {which} and replace it.", indent=4)
-        yield from _replace_lines(document)
-        if document["canBeSentBack"] != "no":
+        yield from _replace_lines(group, group.replaceable)
+        if group.can_be_sent_back != "no":
             yield from wrapped(REDRIVE_NEEDS_A_CHANGE, indent=4)
-    yield from wrapped_command(document["next"], indent=6)
-    if document["messages"] > 1 and document["next"] != document["preview"]:  # `show` explains only one of them
-        yield from wrapped_command(document["preview"], indent=6)
-    if document["replace"] and not file_is_at_fault(document):
+    yield from wrapped_command(group.next_command, indent=6)
+    if group.messages > 1 and group.next_command != group.preview_command:  # `show` explains only one of them
+        yield from wrapped_command(group.preview_command, indent=6)
+    if group.replaceable and not group.file_is_at_fault:
         yield from wrapped("If the file is at fault, replace it with a corrected or restored one.", indent=4)
-        yield from _replace_lines(document)
-    if document["messages"] > 1:
-        yield from _load_lines(document)
+        yield from _replace_lines(group, group.replaceable)
+    if group.messages > 1:
+        yield from _load_lines(group)
 
 
-def _replace_lines(document: Document) -> Iterator[str]:
-    if document["messages"] > 1:  # another event's file would be loaded as this one's
-        event = document["replaceFor"]
-        file = f" ({event['file']})" if event["file"] else ""
-        yield from wrapped(f"For {event['messageId']} of tenant {event['tenantId']}{file}:", indent=4)
-    yield from wrapped_command(document["replace"], indent=6)
+def _replace_lines(group: Group, event: Replaceable) -> Iterator[str]:
+    if group.messages > 1:  # another event's file would be loaded as this one's
+        file = f" ({event.file})" if event.file else ""
+        yield from wrapped(f"For {event.event_id} of tenant {event.tenant_id}{file}:", indent=4)
+    yield from wrapped_command(event.command, indent=6)
 
 
-def _load_lines(document: Document) -> Iterator[str]:
-    loads = document["partlyLoadedEvents"]
-    for load in loads:
-        items = counted(load["committedItems"], "item")
-        event = f"{load['messageId'] or load['sqsMessageId']} of tenant {load['tenantId']}"
-        yield from wrapped(f"Partly loaded: {event}, {items} committed. {load['error'] or ''}".rstrip(), indent=4)
-        if load["replace"]:
-            yield from wrapped_command(load["replace"], indent=6)
-    if loads and (more := document["partlyLoaded"] - len(loads)) > 0:
+def _load_lines(group: Group) -> Iterator[str]:
+    for load in group.loads:
+        items = counted(load.committed_items, "item")
+        event = f"{load.event_id or load.sqs_message_id} of tenant {load.tenant_id}"
+        yield from wrapped(f"Partly loaded: {event}, {items} committed. {load.error or ''}".rstrip(), indent=4)
+        if load.replace_command:
+            yield from wrapped_command(load.replace_command, indent=6)
+    if group.loads and (more := group.partly_loaded - len(group.loads)) > 0:
         yield from wrapped(f"{counted(more, 'more is', 'more are')} partly loaded; --messages lists all.", indent=4)
 
 
-def messages_table(documents: Sequence[Document]) -> Table:
-    columns = {
-        "!ID": "sqsMessageId",
-        "event": "messageId",
-        "reason": "reason",
-        "tenant": "tenantId",
-        "type": "eventType",
-        ">attempts": "attempts",
-        ">payload": "payloadBytes",
-        ">age": "ageSeconds",
-        ">retention left": "redriveLeftDays",
+def messages_table(messages: Sequence[ListedMessage]) -> Table:
+    columns: dict[str, list[object]] = {
+        "!ID": [one.sqs_message_id for one in messages],
+        "event": [one.message_id for one in messages],
+        "reason": [one.reason for one in messages],
+        "tenant": [one.tenant_id for one in messages],
+        "type": [one.event_type for one in messages],
+        ">attempts": [one.attempts for one in messages],
+        ">payload": [format_size(one.payload_bytes) for one in messages],
+        ">age": [format_duration(one.age_seconds) for one in messages],
+        ">retention left": [_time_left(one) for one in messages],
     }
-    if any(document["committedItems"] for document in documents):
-        columns[">committed items"] = "committedItems"
-    if any(document.get("files") for document in documents):
-        columns["!file"] = "file"
-        documents = [document | {"file": ", ".join(document["files"]) or None} for document in documents]
-    return terminal.table(None, columns, ([_message_cell(key, one) for key in columns.values()] for one in documents))
+    if any(one.committed_items for one in messages):
+        columns[">committed items"] = [one.committed_items and f"{one.committed_items:,}" for one in messages]
+    if any(one.files for one in messages):
+        columns["!file"] = [", ".join(one.files or ()) for one in messages]
+    return terminal.table(None, columns, zip(*columns.values(), strict=True))
 
 
-def _message_cell(key: str, document: Document) -> object:
-    if key == "redriveLeftDays" and document.get("payloadMissing"):
+def _time_left(message: ListedMessage) -> Text | str | None:
+    if message.payload_missing:
         return Text("payload missing", style="red")
-    cell = views.formatted(key, document[key])
-    return Text(cell, style="red") if key == "redriveLeftDays" and cell and document[key] < 1 else cell
+    days = message.redrive_left_days
+    if days is None:
+        return None
+    return Text(views.format_days(days), style="red") if days < 1 else views.format_days(days)
 
 
 def _export_lines(message: DeadLetteredMessage, written: Export, folder: Path) -> Iterator[str]:
@@ -432,19 +431,21 @@ def show(
     Exits with 0 on success, 1 if the message was not found, and 2 on a usage error.
     """
     with _opened(target, queue) as dlq:
-        sample, rows = show_message(dlq, identity, reveal=reveal)
+        sample, found = show_message(dlq, identity)
         steps = [] if as_json else RedrivePlanner(dlq).plan(sample.messages)  # a plan needs more permissions
         parts: list[Table | str] = []
-        for step, row in zip(steps, rows, strict=False):
+        for step, shown in zip(steps, found, strict=False):
             is_missing = step.code == ErrorCode.MISSING_PAYLOAD
             facts = views.main_facts(step.message, now=dlq.runtime.now(), deadline=step.deadline, is_missing=is_missing)
             parts += [views.headline(step.message), terminal.fields(facts)]
-            if details or reveal:
-                parts += ["", terminal.fields(dict(views.labeled(row)) if details else {"body": row["body"]})]
+            if details:
+                parts += ["", terminal.fields(dict(views.labeled(shown.document(reveal=reveal))))]
+            elif reveal:
+                parts += ["", terminal.fields({"body": shown.message.delivery.body})]
             parts += ["", *_next_commands(dlq, step), ""]
         if sample.hidden:
             parts.append(views.summary(sample))
-        terminal.show({"messages": rows}, *parts, as_json=as_json)
+        terminal.show({"messages": [shown.document(reveal=reveal) for shown in found]}, *parts, as_json=as_json)
         _exit_if_incomplete(sample)
 
 
@@ -645,36 +646,37 @@ def _show_preview(plan: Plan, preview: Preview, *, as_json: bool) -> None:
         "otherQueues": dict(sample.other_queues),
         "warnings": list(filter(None, [*plan.warnings, plan.dlq.role.warning, *preview.fifo_warnings])),
     }
-    tables = [plan_table(document)] if preview.steps else []
+    tables = [plan_table(preview.steps)] if preview.steps else []
     summary = views.summary(sample, to_read_all="to preview them too, leave out --limit")
     role = [str(plan.dlq.role)] if preview.has_claims else []
-    terminal.show(document, *tables, summary, *role, *preview.fifo_warnings, how_to_start(document), as_json=as_json)
+    start = how_to_start(preview, plan.options.limit)
+    terminal.show(document, *tables, summary, *role, *preview.fifo_warnings, start, as_json=as_json)
     _warn_of_unseen(sample, as_json=as_json)
     _exit_if_incomplete(sample, failed=not preview.succeeded)
 
 
-def plan_table(document: Document, verb: Verb = "redrive") -> Table:
-    groups: dict[tuple[str, str | None, str | None, str], list[Document]] = {}
+def plan_table(planned: Sequence[Planned], verb: Verb = "redrive") -> Table:
+    """Build a table with one row for the messages that are treated alike for the same reason, largest first."""
+    groups: dict[tuple[str, str, str | None, str], list[Planned]] = {}
     actions = {"send": verb, "stay": "leave", "done": "delete"}
-    for step in document["plan"]:
-        queue = step["queue"] if step["action"] == "send" else None
-        key = actions[step["action"]], step["why"], queue, without_values(step["text"] or "")
-        groups.setdefault(key, []).append(step)
+    for step in planned:
+        queue = step.destination.name if step.destination and step.action == "send" else None
+        groups.setdefault((actions[step.action], step.code, queue, without_values(step.text)), []).append(step)
     rows = []
     for (action, why, queue, _), steps in sorted(groups.items(), key=lambda item: -len(item[1])):
-        size = format_size(sum(step["payloadBytes"] for step in steps))
-        text = reduce(common_text, (step["text"] or "" for step in steps))
+        size = format_size(sum(step.message.payload_bytes for step in steps))
+        text = reduce(common_text, (step.text for step in steps))
         rows.append((action, why, queue, len(steps), size, text))
     headings = "action", "why", "queue", ">messages", ">payload", "explanation"
     is_used = [not rows or any(row[column] for row in rows) for column in range(len(headings))]
     return terminal.table("Plan", compress(headings, is_used), (compress(row, is_used) for row in rows))
 
 
-def how_to_start(document: Document, verb: Verb = "redrive") -> str:
-    completed = sum(step["action"] == "done" for step in document["plan"])
-    if document["messages"]:
-        return f"Nothing was sent. {estimate(document, verb)} To start, add --go."
-    if completed:
+def how_to_start(preview: Preview, limit: Limit, verb: Verb = "redrive") -> str:
+    estimate = Estimate.of(preview.steps, limit)
+    if estimate.messages:
+        return f"Nothing was sent. {estimate_in_words(estimate, verb)} To start, add --go."
+    if completed := len(preview.with_action("done")):
         return f"There is nothing to send. To delete {counted(completed, 'obsolete message')}, add --go."
     return "There is nothing to send."
 

@@ -372,14 +372,14 @@ def rerun(
 
 def _show_preview(plan: RerunPlan, preview: Preview, *, as_json: bool) -> None:
     document = plan_document(preview.steps, plan.options.limit) | {"dryRun": True, **plan.notes}
-    parts: list[Table | str] = [plan_table(document, "rerun")]
+    parts: list[Table | str] = [plan_table(preview.steps, "rerun")]
     if steps := preview.with_action("send"):
         cells = [_rerun_cells(step, plan.events) for step in steps[:_LISTED]]
         parts.append(terminal.table(None, ("!event", "tenant", "type", "state", "!since"), cells))
         if len(steps) > _LISTED:
             parts.append(f"These are the first {_LISTED} of {len(steps):,} events. To list all, add --json.")
         parts += consequences(steps, plan.events)
-    terminal.show(document, *parts, how_to_start(document, "rerun"), as_json=as_json)
+    terminal.show(document, *parts, how_to_start(preview, plan.options.limit, "rerun"), as_json=as_json)
     if plan.leaves_work_undone or not preview.succeeded:
         raise typer.Exit(terminal.FAILED)
 

@@ -5,7 +5,7 @@ import time
 from collections.abc import Mapping, Sequence
 from itertools import chain, islice, takewhile
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 import typer
 lazy from rich.table import Table
@@ -67,7 +67,7 @@ def list_rows(
         found = list(islice(chain(failed.rows(state), overdue), limit + 1))
         pending = list(islice(failed.rows("PENDING"), _PENDING_ROWS)) if state == "FAILED" else []
     retried = [row for row in pending if row.last_code]
-    rows = [outbox.row_document(row) for row in found[:limit]]
+    rows = [outbox.UnsentMessage.of(row) for row in found[:limit]]
     listing = terminal.table(None, _HEADINGS, map(_cells, rows)) if rows else f"There are no {state.lower()} messages."
     is_complete = len(found) <= limit
     more = [] if is_complete else ["There are more messages. To see them, raise --limit."]
@@ -75,7 +75,7 @@ def list_rows(
         listing = "No message has failed permanently."
     if not rows and state != "SCHEDULED" and failed.allows_delays:
         more.append("To see delayed messages, use --state SCHEDULED.")
-    terminal.show({"rows": rows, "complete": is_complete}, listing, *more, as_json=as_json)
+    terminal.show({"rows": [row.document() for row in rows], "complete": is_complete}, listing, *more, as_json=as_json)
     if retried:
         at_least = "At least " if len(pending) == _PENDING_ROWS else ""
         count = counted(len(retried), "pending message")
@@ -205,7 +205,7 @@ def _show_decisions(decided: Mapping[str, Decided], lines: Sequence[str], *, as_
 
 def _preview_discarding(found: Mapping[str, OutboxRow | Decided], *, as_json: bool) -> None:
     """List what would be discarded. Exit with 1 if anything is selected, so that a script notices a missing --go."""
-    rows = [outbox.row_document(row) for row in found.values() if isinstance(row, OutboxRow)]
+    rows = [outbox.UnsentMessage.of(row) for row in found.values() if isinstance(row, OutboxRow)]
     others = {key: what for key, what in found.items() if not isinstance(what, OutboxRow)}
     parts: list[Table | str] = [*_discard_lines(others)] if others or not rows else []
     if rows:
@@ -217,10 +217,10 @@ def _preview_discarding(found: Mapping[str, OutboxRow | Decided], *, as_json: bo
         raise typer.Exit(terminal.FAILED)
 
 
-def _cells(row: dict[str, Any]) -> tuple[object, ...]:
-    reason = f"{row['code']}: {row['reason']}" if row["code"] else None
-    due = f"in {format_duration(row['dueInSeconds'])}" if row["dueInSeconds"] else None
-    if row["dueAt"]:
-        due = f"{row['dueAt']} ({due or 'overdue'})"
-    event = row["messageId"], row["eventType"], row["groupId"]
-    return row["key"], row["state"], reason, row["attempts"], format_duration(row["ageSeconds"]), due, *event
+def _cells(row: outbox.UnsentMessage) -> tuple[object, ...]:
+    reason = f"{row.code}: {row.reason}" if row.code else None
+    due = f"in {format_duration(row.due_in_seconds)}" if row.due_in_seconds else None
+    if row.due_at:
+        due = f"{row.due_at} ({due or 'overdue'})"
+    age = format_duration(row.age_seconds)
+    return row.key, row.state, reason, row.attempts, age, due, row.message_id, row.event_type, row.group_id

@@ -32,6 +32,7 @@ from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import format_duration
 lazy from claim_check.messages.delivery import is_fifo
+lazy from claim_check.messages.payload_kinds import Claim
 lazy from claim_check.payloads.source import Step
 lazy from claim_check.publish import invocation, wiring
 lazy from claim_check.publish.producer import Producer
@@ -315,9 +316,9 @@ def _print(sent: Sent) -> None:
     name = sent.file.name
     result = sent.result
     if isinstance(result, Published):
-        answer = invocation.to_answer(result)
+        delivery = "claim" if isinstance(result.payload, Claim) else "inline"
         size = decimal(result.content_length)
-        terminal.echo(f"{answer['messageId']}  {answer['delivery']:<6}  {size:>9}  {name}")
+        terminal.echo(f"{result.message_id}  {delivery:<6}  {size:>9}  {name}")
     else:
         text = f"{result.message_id}  not sent: {name}: {explained(result.error)}"
         terminal.warn(text)

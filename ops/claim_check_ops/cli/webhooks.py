@@ -1,8 +1,10 @@
 """The ``claim-check webhooks`` commands, which manage the HTTPS endpoints and show how they responded."""
 
+from collections.abc import Sequence
 from typing import Annotated, Final
 
 import typer
+lazy from rich.table import Table
 
 from claim_check_ops.cli.targets import WebhooksTarget, with_option_groups
 from claim_check_ops.shell import terminal
@@ -21,8 +23,6 @@ _NO_DELIVERY: Final = (
     "No delivery has been attempted to the tenant's current endpoints for this ID. If the event isn't still in the "
     "queue, check the ID: a CloudEvent's is source#id."
 )
-
-_HEADINGS: Final = ("tenant", "id", "url", "event types", "breaker", ">failures", "last response", "at")
 
 _Tenant = Annotated[str, typer.Argument(help="Tenant that the endpoint belongs to.")]
 
@@ -47,13 +47,19 @@ def list_endpoints(
     Exits with 0 on success, and 2 on a usage or AWS error.
     """
     with exit_codes(failed=WRONG_USE):
-        documents = webhooks.list_endpoints(discover().one(Webhooks, target), failing=failing)
-    if not documents:
-        text = "No endpoints are failing." if failing else "There are no endpoints."
-        terminal.show({"endpoints": []}, text, as_json=as_json)
-        return
-    table_of_endpoints = terminal.table(None, _HEADINGS, (document.values() for document in documents))
-    terminal.show({"endpoints": documents}, table_of_endpoints, as_json=as_json)
+        endpoints = webhooks.list_endpoints(discover().one(Webhooks, target), failing=failing)
+    none = "No endpoints are failing." if failing else "There are no endpoints."
+    text = _endpoints_table(endpoints) if endpoints else none
+    terminal.show({"endpoints": [endpoint.document() for endpoint in endpoints]}, text, as_json=as_json)
+
+
+def _endpoints_table(endpoints: Sequence[webhooks.EndpointSummary]) -> Table:
+    headings = "tenant", "id", "url", "event types", "breaker", ">failures", "last response", "at"
+    rows = (
+        (one.tenant_id, one.id, one.url, one.event_types, one.breaker, one.failures, one.last_answer, one.answered_at)
+        for one in endpoints
+    )
+    return terminal.table(None, headings, rows)
 
 
 @app.command()
@@ -70,14 +76,16 @@ def show(
     Exits with 0 on success, and 2 on a usage or AWS error.
     """
     with exit_codes(failed=WRONG_USE):
-        found = webhooks.deliveries(discover().one(Webhooks, target), tenant, identity)
-    deliveries = [document for document, _ in found]
-    lines = ((one["id"], one["url"], row and row.display.label, one["attempts"], one["answers"]) for one, row in found)
-    text = terminal.table(None, ("id", "url", "state", ">attempts", "responses"), lines)
+        deliveries = webhooks.deliveries(discover().one(Webhooks, target), tenant, identity)
+    rows = (
+        (one.endpoint.endpoint_id, one.endpoint.url, one.row and one.row.display.label, one.attempts, one.answers)
+        for one in deliveries
+    )
+    text = terminal.table(None, ("id", "url", "state", ">attempts", "responses"), rows)
     # A table would wrap these IDs, and they couldn't be copied or searched for.
-    ids = [f"webhook-id for {one['id']}: {one['webhookId']}" for one in deliveries if one["webhookId"]]
-    notes = ids if any(row for _, row in found) else [_NO_DELIVERY]
-    terminal.show({"deliveries": deliveries}, text, *notes, as_json=as_json)
+    ids = [f"webhook-id for {one.endpoint.endpoint_id}: {one.webhook_id}" for one in deliveries if one.webhook_id]
+    notes = ids if any(one.row for one in deliveries) else [_NO_DELIVERY]
+    terminal.show({"deliveries": [one.document() for one in deliveries]}, text, *notes, as_json=as_json)
 
 
 @app.command()
@@ -141,5 +149,5 @@ def remove(
         terminal.warn(f"Tenant {tenant} has no endpoint {endpoint_id}. Fix: see `{listing}`")
     else:
         advice = "Nothing was removed. To remove this endpoint, and drop the events that are waiting for it, add --go."
-        terminal.show({}, terminal.table(None, _HEADINGS, [endpoint.values()]), advice, as_json=False)
+        terminal.show({}, _endpoints_table([endpoint]), advice, as_json=False)
     raise typer.Exit(terminal.FAILED)

@@ -3,8 +3,8 @@
 import math
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
-from typing import Any, Final
+from dataclasses import dataclass, replace
+from typing import Any, Final, Self
 
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import shared
@@ -12,7 +12,7 @@ from claim_check.outbox import wiring
 from claim_check.outbox.failed import Decided, FailedRows
 from claim_check.outbox.rows import OutboxRow, unknown_state_of
 from claim_check.settings import RelaySettings
-from claim_check_ops.shell.text import iso
+from claim_check_ops.shell.text import camel_case, iso
 
 DONE: Final[frozenset[Decided]] = frozenset({"retried", "hurried", "discarded"})
 MEANINGS: Final[Mapping[Decided, str]] = {
@@ -59,23 +59,44 @@ def keys_in_group_order(failed: Iterable[OutboxRow]) -> list[str]:
     return [key for *_, key in sorted((row.updated_at, row.staged_at, row.key) for row in failed)]
 
 
-def row_document(row: OutboxRow) -> dict[str, Any]:
-    """Describe a row, without its payload."""
-    if error := unknown_state_of(row):
-        row = replace(row, last_code=error.code, last_message=str(error))
-    is_timed = row.state in {"PENDING", "SCHEDULED"}
-    return {
-        "key": row.key,
-        "state": row.state,
-        "code": row.last_code,
-        "reason": row.last_message,
-        "attempts": row.attempts,
-        "ageSeconds": round(time.time() - row.staged_at),
-        "dueInSeconds": max(0, math.ceil(row.due_at - time.time())) if is_timed else None,
-        "dueAt": iso(row.due_at) if row.state == "SCHEDULED" else None,
-        "tenantId": row.tenant_id,
-        "eventType": row.event_type,
-        "messageId": row.message_id,
-        "groupId": row.group_id,
-        "payloadBytes": row.payload_bytes,
-    }
+@dataclass(frozen=True, kw_only=True)
+class UnsentMessage:
+    """An outbox row, without its payload. The fields' names are the keys of the JSON."""
+
+    key: str
+    state: str
+    code: str | None
+    reason: str | None
+    attempts: int
+    age_seconds: int
+    due_in_seconds: int | None
+    due_at: str | None
+    tenant_id: str | None
+    event_type: str | None
+    message_id: str | None
+    group_id: str | None
+    payload_bytes: int | None
+
+    @classmethod
+    def of(cls, row: OutboxRow) -> Self:
+        if error := unknown_state_of(row):
+            row = replace(row, last_code=error.code, last_message=str(error))
+        is_timed = row.state in {"PENDING", "SCHEDULED"}
+        return cls(
+            key=row.key,
+            state=row.state,
+            code=row.last_code,
+            reason=row.last_message,
+            attempts=row.attempts,
+            age_seconds=round(time.time() - row.staged_at),
+            due_in_seconds=max(0, math.ceil(row.due_at - time.time())) if is_timed else None,
+            due_at=iso(row.due_at) if row.state == "SCHEDULED" else None,
+            tenant_id=row.tenant_id,
+            event_type=row.event_type,
+            message_id=row.message_id,
+            group_id=row.group_id,
+            payload_bytes=row.payload_bytes,
+        )
+
+    def document(self) -> dict[str, Any]:
+        return camel_case(vars(self))

@@ -17,7 +17,7 @@ from claim_check_ops.operations.dlq.announcement import stop_all
 from claim_check_ops.operations.dlq.listing import DEFAULT_SAMPLE
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Confirmed, ConfirmedPlanner, Plan, plan_document
+from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Confirmed, ConfirmedPlanner, Estimate, Plan
 from claim_check_ops.operations.dlq.redrive import plan as plan_redrive
 from claim_check_ops.operations.dlq.sending import RedriveOptions
 from claim_check_ops.operations.dlq.views import headline
@@ -78,7 +78,7 @@ def preview() -> str:
         settings=dlq.settings,
         preview=shown,
         preview_id=preview_id,
-        plan=plan_document(shown.steps, options.limit),
+        estimate=Estimate.of(shown.steps, options.limit),
         role=dlq.role,
         criteria=criteria,
         error=error,

@@ -17,12 +17,14 @@ from claim_check.runtime import Runtime
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.tables import InboxState
 from claim_check_ops.cli.dlq import group_lines, messages_table, plan_table
-from claim_check_ops.operations.dlq import listing, views
+from claim_check_ops.operations.dlq import views
+from claim_check_ops.operations.dlq.groups import Group, Groups
+from claim_check_ops.operations.dlq.listing import ListedMessage
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from claim_check_ops.operations.dlq.queue import Sample
-from claim_check_ops.operations.dlq.redrive import plan_document
-from claim_check_ops.operations.dlq.summaries import estimate
+from claim_check_ops.operations.dlq.redrive import Estimate, plan_document
+from claim_check_ops.operations.dlq.summaries import estimate_in_words
 from claim_check_ops.operations.events.dead_letters import COMPLETED, UNTRACED, DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.text import iso
@@ -238,10 +240,10 @@ def test_malformed_dead_lettered_attribute_is_ignored(world: DlqWorld, name: str
     assert one(world).reason == UNTRACED
 
 
-def listed(world: DlqWorld, now: float) -> list[dict[str, Any]]:
-    groups = listing.Groups(replace(world.dlq(), runtime=Runtime(now=lambda: now)))
+def listed(world: DlqWorld, now: float) -> list[Group]:
+    groups = Groups(replace(world.dlq(), runtime=Runtime(now=lambda: now)))
     assert world.dlq().sample(keep=groups.add).messages == []
-    return list(groups.documents(lambda *words: " ".join(words)))
+    return groups.checked(lambda *words: " ".join(words))
 
 
 def test_the_summary_per_failure_reason_shows_counts_sizes_times_and_the_earliest_expiry(world: DlqWorld) -> None:
@@ -250,14 +252,14 @@ def test_the_summary_per_failure_reason_shows_counts_sizes_times_and_the_earlies
     world.clock.advance(100)
     world.dead(2)
     identity = world.put_dead("{")
-    groups = listed(world, now + 200)
+    groups = [group.document() for group in listed(world, now + 200)]
     assert [(one["reason"], one["messages"]) for one in groups] == [("HandlerFailed", 3), ("InvalidEnvelope", 1)]
     assert groups[0]["payloadBytes"] == sum(one.payload_bytes for one in sample(world).messages)
     assert (groups[0]["firstAt"], groups[0]["lastAt"]) == (iso(now), iso(now + 100))
     assert groups[0]["retentionLeftDays"] == pytest.approx(30 - 200 / DAY_SECONDS, abs=0.001)
     assert groups[1]["retentionLeftDays"] is None
     assert (groups[1]["canBeSentBack"], groups[1]["next"]) == ("no", f"show {identity}")
-    rows = [views.message_document(one, now=now, retention_seconds=TTL_SECONDS) for one in sample(world).messages]
+    rows = [ListedMessage.of(one, now=now, retention_seconds=TTL_SECONDS) for one in sample(world).messages]
     assert "HandlerFailed" in printed(messages_table(rows))
 
 
@@ -269,12 +271,12 @@ def test_dead_letters_are_grouped_by_error_across_tenants_and_selectable_by_grou
     world.die(*map(world.send, envelopes))
     world.die(world.send(), handler=without_key)
     groups = listed(world, world.clock.now())
-    assert [(one["messages"], one["tenants"], one["canBeSentBack"]) for one in groups] == [(8, 8, "yes"), (1, 1, "yes")]
-    assert groups[1]["error"].startswith("builtins.KeyError at test_sampling.py:")
+    assert [(one.messages, one.tenants, one.can_be_sent_back) for one in groups] == [(8, 8, "yes"), (1, 1, "yes")]
+    assert (groups[1].error or "").startswith("builtins.KeyError at test_sampling.py:")
     lines = list(group_lines(groups[0]))
     assert len(lines) == 4
     assert "8 tenants (t-0, t-1, t-2, …)" in lines[1]
-    option = groups[1]["next"].split()[-1]
+    option = groups[1].next_command.split()[-1]
     assert world.redrive_with(selection=Selection(causes=[option])).not_selected.total() == 8
 
 
@@ -374,11 +376,12 @@ def test_redrive_plan_reports_destinations_and_estimated_duration(world: DlqWorl
     world.lose_payload(world.dead(21)[0])
     dlq = world.dlq()
     planned = RedrivePlanner(dlq).plan(dlq.sample().messages)
-    document = plan_document(planned, Limit(rate=2.0))
-    table = printed(plan_table(document))
+    table = printed(plan_table(planned))
     assert "redrive" in table
     assert "MissingPayload" in table
-    assert estimate(document).endswith("At 2 per second, that takes at least 10 s.")
+    assert estimate_in_words(Estimate.of(planned, Limit(rate=2.0))).endswith(
+        "At 2 per second, that takes at least 10 s."
+    )
     limited = plan_document(planned, Limit(rate=2.0, bytes_per_second=10.0))
     assert limited["messages"] == 20
     assert limited["seconds"] == limited["payloadBytes"] / 10

@@ -57,6 +57,27 @@ class Preview:
         return not (self.unmatched_ids or self.with_action("stay") or self.sample.at_limit)
 
 
+class Estimate(NamedTuple):
+    """How much a redrive would send, and the least time that takes at its limits. None means that there's no limit."""
+
+    messages: int
+    payload_bytes: int
+    seconds: float
+    rate: float | None
+    bytes_per_second: float | None
+
+    @classmethod
+    def of(cls, steps: Sequence[Planned], limit: Limit) -> Self:
+        sizes = [step.message.payload_bytes for step in steps if step.action == "send"]
+        return cls(
+            messages=len(sizes),
+            payload_bytes=sum(sizes),
+            seconds=round(limit.seconds(messages=len(sizes), payload_bytes=sum(sizes)), 3),
+            rate=None if limit.rate == float("inf") else limit.rate,
+            bytes_per_second=limit.bytes_per_second,
+        )
+
+
 class Confirmed(NamedTuple):
     """A confirmed preview's SQS message IDs, why each in ``to_leave`` stays, and how many were ``unseen``."""
 
@@ -220,13 +241,13 @@ def _first(planned: Sequence[Planned], count: int | None) -> list[Planned]:
 
 
 def plan_document(planned: Sequence[Planned], limit: Limit) -> Document:
-    sizes = [step.message.payload_bytes for step in planned if step.action == "send"]
+    estimate = Estimate.of(planned, limit)
     return {
-        "messages": len(sizes),
-        "payloadBytes": sum(sizes),
-        "seconds": round(limit.seconds(messages=len(sizes), payload_bytes=sum(sizes)), 3),
-        "rate": None if limit.rate == float("inf") else limit.rate,
-        "maxBytesPerSecond": limit.bytes_per_second,
+        "messages": estimate.messages,
+        "payloadBytes": estimate.payload_bytes,
+        "seconds": estimate.seconds,
+        "rate": estimate.rate,
+        "maxBytesPerSecond": estimate.bytes_per_second,
         "plan": [
             {
                 "sqsMessageId": step.message.id,

@@ -6,10 +6,12 @@ from typing import Final, NamedTuple
 
 from claim_check.errors import ErrorCode
 from claim_check.spec.limits import DAY_SECONDS
+from claim_check_ops.operations.dlq.groups import Group
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import AT_LIMIT
+from claim_check_ops.operations.dlq.redrive import Estimate
 from claim_check_ops.operations.dlq.report import Report, Stayed
-from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Document, Verb, other_queues_left_out
+from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Verb, other_queues_left_out
 from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, LOAD_GIVEN_UP, NEWER_UPLOAD, REPLACED, ROW_EXPIRED
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
 from claim_check_ops.shell.suggestions import suggest
@@ -40,70 +42,69 @@ def why_it_stays(step: Planned) -> str:
     return f"{'A redrive holds it back' if step.must_be_named else 'It cannot be redriven'}: {step.text}."
 
 
-def file_is_at_fault(document: Document) -> bool:
-    return bool(document["invalidPayload"] and document["replace"])
+def group_facts(group: Group) -> Iterator[str]:
+    names = ", ".join(group.tenant_ids) + (", …" if group.tenants > NAMES_SHOWN else "")
+    times = " to ".join(dict.fromkeys((group.first_at, group.last_at)))
+    yield times if names == "-" else f"{times}, {counted(group.tenants, 'tenant')} ({names})"
+    if group.committed_items and group.messages == 1:
+        items = counted(group.committed_items, "item is", "items are")
+        yield f"Partly loaded: {items} committed. {group.load_advice}".strip()
+    elif group.partly_loaded:
+        events = counted(group.partly_loaded, "event is", "events are")
+        details = "see below" if group.loads else "--messages lists all"
+        yield f"{events} partly loaded, with items committed; {details}. {group.load_advice}".strip()
+    yield from redrive_outlook(group)
 
 
-def group_facts(document: Document) -> Iterator[str]:
-    names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > NAMES_SHOWN else "")
-    times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
-    yield times if names == "-" else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"
-    advice = document["loadAdvice"]
-    if document["committedItems"] and document["messages"] == 1:
-        items = counted(document["committedItems"], "item is", "items are")
-        yield f"Partly loaded: {items} committed. {advice}".strip()
-    elif document["partlyLoaded"]:
-        events = counted(document["partlyLoaded"], "event is", "events are")
-        details = "see below" if document["partlyLoadedEvents"] else "--messages lists all"
-        yield f"{events} partly loaded, with items committed; {details}. {advice}".strip()
-    yield from document["otherUploads"]
-    if document["reason"] == ErrorCode.CONFLICT and not (document["error"] or document["otherUploads"]):
+def redrive_outlook(group: Group) -> Iterator[str]:
+    """Say whether a group can be redriven, until when, and what's in the way."""
+    yield from group.other_uploads
+    if group.reason == ErrorCode.CONFLICT and not (group.error or group.other_uploads):
         yield "An earlier event has the same ID or idempotency key, but different content."
-    why = f" ({', '.join(document['why'])})" if document["why"] else ""
-    if document["obsolete"]:
+    why = f" ({', '.join(group.why)})" if group.why else ""
+    if group.is_obsolete:
         yield f"A redrive sends nothing, and deletes the obsolete messages{why}."
         return
-    changes = [change for code, change in _SETTINGS_TO_CHANGE.items() if code in document["why"]]
+    changes = [change for code, change in _SETTINGS_TO_CHANGE.items() if code in group.why]
     if changes:
         why = f" with the consumer's current settings{why}"
-    days = document["redriveLeftDays"]
-    is_too_late = document["canBeSentBack"] == "no" and ErrorCode.MISSING_PAYLOAD in document["why"]
+    days = group.redrive_left_days
+    is_too_late = group.can_be_sent_back == "no" and ErrorCode.MISSING_PAYLOAD in group.why
     expiry = ""
     if days is not None and days > 0 and not is_too_late:
         expiry = f" Retention ends in {format_duration(days * DAY_SECONDS)}."
-    rest = f" The preview checks the other {document['unchecked']:,}." if document["unchecked"] else ""
-    yield f"{_verdict(document)}{why}.{rest}{expiry}"
+    rest = f" The preview checks the other {group.unchecked:,}." if group.unchecked else ""
+    yield f"{_verdict(group)}{why}.{rest}{expiry}"
     yield from changes
 
 
-def _verdict(document: Document) -> str:
-    obstacles = set(document["why"]) - {ALREADY_COMPLETED, REPLACED}
+def _verdict(group: Group) -> str:
+    obstacles = set(group.why) - {ALREADY_COMPLETED, REPLACED}
     is_held_back = obstacles <= {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}  # the operator can name these
-    if document["unchecked"]:
-        staying = document["checkedAndStaying"]
-        lead = f"Of the {document['checked']} that were checked"
-        if not staying:
-            may_be_obsolete = document["why"] or document["otherUploads"]
+    if group.unchecked:
+        lead = f"Of the {group.checked} that were checked"
+        if not group.staying:
+            may_be_obsolete = group.why or group.other_uploads
             return f"{lead}, {'a redrive would leave none behind' if may_be_obsolete else 'all can be redriven'}"
-        return f"{lead}, {staying} {'would be held back' if is_held_back else 'cannot be redriven'}"
-    if document["canBeSentBack"] == "no":
+        return f"{lead}, {group.staying} {'would be held back' if is_held_back else 'cannot be redriven'}"
+    if group.can_be_sent_back == "no":
         return "Held back" if is_held_back else "Cannot be redriven"
-    has_obsolete = obstacles != set(document["why"])  # the JSON says "yes", because a redrive leaves none behind
-    return "Some can be redriven" if has_obsolete or document["canBeSentBack"] == "some" else "Can be redriven"
+    has_obsolete = obstacles != set(group.why)  # the JSON says "yes", because a redrive leaves none behind
+    return "Some can be redriven" if has_obsolete or group.can_be_sent_back == "some" else "Can be redriven"
 
 
 # --- A preview, and a report ------------------------------------------------------------------------------------------
 
 
-def estimate(document: Document, verb: Verb = "redrive") -> str:
-    limits = [] if document["rate"] is None else [f"{document['rate']:.15g} per second"]
-    if document["maxBytesPerSecond"] is not None:
-        limits.append(f"{format_size(int(document['maxBytesPerSecond']))}/s")
-    messages = f"{counted(document['messages'], 'message')} ({format_size(document['payloadBytes'])} of payload)"
+def estimate_in_words(estimate: Estimate, verb: Verb = "redrive") -> str:
+    limits = [] if estimate.rate is None else [f"{estimate.rate:.15g} per second"]
+    if estimate.bytes_per_second is not None:
+        limits.append(f"{format_size(int(estimate.bytes_per_second))}/s")
+    messages = f"{counted(estimate.messages, 'message')} ({format_size(estimate.payload_bytes)} of payload)"
     sentence = f"{messages} would be {PARTICIPLES[verb]}."
-    if document["seconds"] < 1:
+    if estimate.seconds < 1:
         return sentence
-    return f"{sentence} At {' and '.join(limits)}, that takes at least {format_duration(document['seconds'])}."
+    return f"{sentence} At {' and '.join(limits)}, that takes at least {format_duration(estimate.seconds)}."
 
 
 class Cause(NamedTuple):

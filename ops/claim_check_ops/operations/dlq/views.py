@@ -4,7 +4,8 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, Literal
+from dataclasses import dataclass
+from typing import Any, Final, Literal, Self
 
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.messages.envelope_codec import header
@@ -20,7 +21,7 @@ from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.originals import address_of, object_of_message
 from claim_check_ops.operations.events.row_views import row_document
 from claim_check_ops.shell.suggestions import running_command, suggest_aws
-from claim_check_ops.shell.text import counted, format_duration, format_size, iso
+from claim_check_ops.shell.text import camel_case, counted, format_duration, format_size, iso
 
 Document = dict[str, Any]
 
@@ -77,39 +78,48 @@ def other_queues_left_out(counts: Counter[str], verb: Verb = "redrive") -> list[
     return [f"Messages from other queues were left out: {names}.{advice}"]
 
 
-def message_document(
-    message: DeadLetteredMessage, *, now: float, retention_seconds: float, deadline: float | None = None
-) -> Document:
-    return {
-        "sqsMessageId": message.id,
-        "messageId": message.event_id,
-        "source": message.source,
-        "reason": message.reason,
-        "attempts": message.attempts,
-        "committedItems": committed_items(message.row),
-        "tenantId": message.tenant_id,
-        "eventType": message.event_type,
-        "movedBySqs": message.dead_lettered is None,
-        "redriveRound": message.delivery.redrive_round,
-        "payloadBytes": message.payload_bytes,
-        "ageSeconds": round(now - message.arrived_at, 3),
-        "retentionLeftDays": days_left(message.expires_at(retention_seconds), now),
-        "redriveLeftDays": days_left(deadline, now),
-    }
+@dataclass(frozen=True, kw_only=True)
+class MessageSummary:
+    """What both ``dlq list`` and ``dlq show`` say about a message. The fields' names are the keys of their JSON."""
 
+    sqs_message_id: str
+    message_id: str | None
+    source: str
+    reason: str
+    attempts: int | None
+    committed_items: int | None
+    tenant_id: str
+    event_type: str
+    moved_by_sqs: bool
+    redrive_round: int
+    payload_bytes: int
+    age_seconds: float
+    retention_left_days: float | None
+    redrive_left_days: float | None
 
-def formatted(key: str, value: Any) -> Any:
-    if value is None:
-        return value
-    if key == "committedItems":
-        return f"{value:,}"
-    if key.endswith("Bytes"):
-        return format_size(value)
-    if key.endswith("Seconds"):
-        return format_duration(value)
-    if key.endswith("Days"):
-        return f"{value:.1f} d"
-    return value
+    @classmethod
+    def of(
+        cls, message: DeadLetteredMessage, *, now: float, retention_seconds: float, deadline: float | None = None
+    ) -> Self:
+        return cls(
+            sqs_message_id=message.id,
+            message_id=message.event_id,
+            source=message.source,
+            reason=message.reason,
+            attempts=message.attempts,
+            committed_items=committed_items(message.row),
+            tenant_id=message.tenant_id,
+            event_type=message.event_type,
+            moved_by_sqs=message.dead_lettered is None,
+            redrive_round=message.delivery.redrive_round,
+            payload_bytes=message.payload_bytes,
+            age_seconds=round(now - message.arrived_at, 3),
+            retention_left_days=days_left(message.expires_at(retention_seconds), now),
+            redrive_left_days=days_left(deadline, now),
+        )
+
+    def document(self) -> Document:
+        return camel_case(vars(self))
 
 
 def details(
@@ -118,7 +128,7 @@ def details(
     """Return all of a message's details as JSON. Only ``reveal`` adds the body, with its payload or object key."""
     delivery = message.delivery
     return {
-        **message_document(message, now=now, retention_seconds=retention_seconds, deadline=deadline),
+        **MessageSummary.of(message, now=now, retention_seconds=retention_seconds, deadline=deadline).document(),
         "sentAt": iso(delivery.sent_at),
         "receiveCount": delivery.receive_count,
         "groupId": delivery.group_id,
@@ -179,6 +189,7 @@ def _payload_in_words(message: DeadLetteredMessage, *, is_missing: bool) -> str 
 
 
 def labeled(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, object]]:
+    """Yield every field of the `details` with a label, so that ``--details`` shows all that ``--json`` does."""
     for name, value in document.items():
         if name in _FLAGS_IN_STATE:
             continue
@@ -196,7 +207,21 @@ def labeled(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str
         elif isinstance(value, bool):
             yield label, "yes" if value else "no"
         else:
-            yield label, formatted(name, value)
+            yield label, _formatted(name, value)
+
+
+def _formatted(key: str, value: Any) -> Any:
+    if value is None:
+        return value
+    if key == "committedItems":
+        return f"{value:,}"
+    if key.endswith("Bytes"):
+        return format_size(value)
+    if key.endswith("Seconds"):
+        return format_duration(value)
+    if key.endswith("Days"):
+        return format_days(value)
+    return value
 
 
 def _state_in_words(row: Mapping[str, Any]) -> str:
@@ -224,6 +249,10 @@ def _envelope(message: DeadLetteredMessage) -> Document | None:
 
 def days_left(end: float | None, now: float) -> float | None:
     return None if end is None else round((end - now) / DAY_SECONDS, 3)
+
+
+def format_days(days: float) -> str:
+    return f"{days:.1f} d"
 
 
 def log_advice(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> tuple[str, str]:

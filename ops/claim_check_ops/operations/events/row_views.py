@@ -18,32 +18,6 @@ from claim_check_ops.shell.text import camel_case, format_size, iso, operator, p
 _DELETION: Final = re.compile(r"deleted by \S+ at (?P<time>[\d-]+T[\d:]+Z): ")
 _TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
 _NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
-_LABELS: Final = {
-    "messageId": "event",
-    "state": "state",
-    "lastCode": "reason",
-    "lastMessage": "details",
-    "attempts": "attempts",
-    "redriven": "redrives",
-    "committedItems": "committed items",
-    "nextAttemptBy": "next attempt",
-    "leaseUntil": "lease ends",
-    "tenantId": "tenant",
-    "eventType": "type",
-    "eventVersion": "event version",
-    "groupId": "message group",
-    "payloadBytes": "size",
-    "firstSeenAt": "first seen",
-    "updatedAt": "last change",
-    "expiresAt": "row expires",
-    "consumer": "consumer",
-    "correlationId": "correlation ID",
-    "sqsMessageId": "SQS message",
-    "payloadBucket": "payload bucket",
-    "payloadKeyHash": "payload key hash",
-    "payloadVersion": "payload version",
-    "key": "row key",
-}
 
 
 def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
@@ -57,11 +31,11 @@ def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
         "overdue": row.is_overdue(now),
         "paused": row.status is Status.PAUSED,
         "committedItems": committed_items(row),
-        "nextAttemptBy": iso(row.updated_at + DEFAULT_BACKOFF.cap) if row.awaits_retry else None,
+        "nextAttemptBy": _next_attempt_by(row),
         "lastMessage": redacted(row),
         "payloadKeyHash": key_hash(row.payload_key) if row.payload_key else None,
         **camel_case(times),
-        "expiresAt": iso(row.ttl) if row.ttl not in {0, NEVER} else None,
+        "expiresAt": _expires_at(row),
     }
 
 
@@ -87,19 +61,46 @@ def state_in_words(row: InboxRow, *, now: float) -> str:
 
 
 def row_facts(row: InboxRow, *, now: float) -> dict[str, object]:
-    values = row_document(row, now=now) | {"state": state_in_words(row, now=now)}
-    values["eventVersion"] = _event_version(row)
-    values["payloadBytes"] = None if row.payload_bytes is None else format_size(row.payload_bytes)
-    values["committedItems"] = values["committedItems"] and f"{values['committedItems']:,}"
-    if latest := values["nextAttemptBy"]:  # the row doesn't record the actual delay
-        values["nextAttemptBy"] = f"no later than {latest}, unless the handler asked for a longer delay"
-    labels = _LABELS
-    if values["state"] == "SKIPPED":
-        values["lastCode"] = None
-        labels = _LABELS | {"lastMessage": "note"}
-    elif row.status is Status.DELETED:
-        labels = _LABELS | {"updatedAt": "last attempt"}
-    return {label: values[name] or None for name, label in labels.items()}
+    """Return a row's facts by label, with None for those that it lacks. It leaves out what `row_document` does."""
+    state = state_in_words(row, now=now)
+    is_skipped = state == "SKIPPED"
+    items = committed_items(row)
+    latest = _next_attempt_by(row)  # the row doesn't record the actual delay
+    facts = {
+        "event": row.message_id,
+        "state": state,
+        "reason": None if is_skipped else row.last_code,
+        "note" if is_skipped else "details": redacted(row),
+        "attempts": row.attempts_made,
+        "redrives": row.redriven,
+        "committed items": items and f"{items:,}",
+        "next attempt": latest and f"no later than {latest}, unless the handler asked for a longer delay",
+        "lease ends": row.lease_until and iso(row.lease_until),
+        "tenant": row.tenant_id,
+        "type": row.event_type,
+        "event version": _event_version(row),
+        "message group": row.group_id,
+        "size": None if row.payload_bytes is None else format_size(row.payload_bytes),
+        "first seen": row.first_seen_at and iso(row.first_seen_at),
+        "last attempt" if row.status is Status.DELETED else "last change": row.updated_at and iso(row.updated_at),
+        "row expires": _expires_at(row),
+        "consumer": row.consumer,
+        "correlation ID": row.correlation_id,
+        "SQS message": row.sqs_message_id,
+        "payload bucket": row.payload_bucket,
+        "payload key hash": row.payload_key and key_hash(row.payload_key),
+        "payload version": row.payload_version,
+        "row key": row.key,
+    }
+    return {label: value or None for label, value in facts.items()}
+
+
+def _next_attempt_by(row: InboxRow) -> str | None:
+    return iso(row.updated_at + DEFAULT_BACKOFF.cap) if row.awaits_retry else None
+
+
+def _expires_at(row: InboxRow) -> str | None:
+    return None if row.ttl in {0, NEVER} else iso(row.ttl)
 
 
 def _event_version(row: InboxRow) -> int | None:

@@ -13,7 +13,7 @@ from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope_codec import encode
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check_ops.cli.dlq import group_lines
-from claim_check_ops.operations.dlq import listing
+from claim_check_ops.operations.dlq.groups import Groups
 from claim_check_ops.operations.dlq.ingests import NotificationInspector
 from claim_check_ops.operations.dlq.views import files_of
 from claim_check_ops.operations.erase.messages import erase_messages
@@ -80,10 +80,10 @@ def test_a_rejected_file_outside_every_location_does_not_fail_an_erasure(world):
 def test_list_reveals_at_most_ten_file_names_for_each_group(world, count):
     for number in range(count):
         world.receive(notification(world.drop(f"acme/{number}")), handler=broken, max_attempts=1)
-    groups = listing.Groups(world.dlq(), reveal=True)
+    groups = Groups(world.dlq(), reveal=True)
     for message in world.dlq().sample().messages * 2:
         groups.add(message)
-    (group,) = groups.documents(lambda *_: "")
+    (group,) = groups.checked(lambda *_: "")
     printed = "\n".join(group_lines(group))
     assert (printed.count(f"File: s3://{DROPS}/acme/"), "more files" in printed) == (10, count > 10)
 

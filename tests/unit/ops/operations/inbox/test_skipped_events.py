@@ -14,7 +14,7 @@ from claim_check.errors import AccessDenied, InvalidSetting
 from claim_check.inbox.rows import ERASED, SKIPPED, WITHDRAWN, Position
 from claim_check.states.event_state import state_of
 from claim_check_ops.cli import send
-from claim_check_ops.operations.dlq.listing import Groups
+from claim_check_ops.operations.dlq.groups import Groups
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.report import Moved
@@ -193,7 +193,7 @@ def test_a_summary_of_similar_dlq_errors_shows_only_the_text_that_they_share():
     groups = Groups(world.dlq())
     for message in world.dlq().sample().messages:
         groups.add(message)
-    assert [group["error"] for group in groups.documents(lambda *_: "")] == ["line …: column … is bad"]
+    assert [group.error for group in groups.checked(lambda *_: "")] == ["line …: column … is bad"]
 
 
 def test_inbox_skip_promises_no_time_for_a_waiting_event(pipeline):
