@@ -22,7 +22,7 @@ from claim_check.sql import connecting as postgres
 from claim_check.sql.migrations import migrate, migrate_when_available
 from claim_check_ops.cli import app
 from claim_check_ops.local.postgres import EmbeddedPostgres
-from claim_check_ops.operations.status.collect import pending_migrations
+from claim_check_ops.operations.status.postgres import pending_migrations
 from demo.waiting import wait_until
 from tests.support.harness import Fakes
 from tests.support.inbox_rows import row_of

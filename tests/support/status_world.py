@@ -14,7 +14,7 @@ from claim_check.spec import tables
 from claim_check.spec.tables import InboxState
 from claim_check.testing.clock import START
 from claim_check_ops.cli import app
-from claim_check_ops.operations.status.collect import Region
+from claim_check_ops.operations.status.components import Region
 from claim_check_ops.operations.status.facts import EventSourceMapping
 from claim_check_ops.shell import aws
 from tests.support.fakes.aws_clients import FakeCloudWatch, FakeLambda, FakeSns, FakeSqs, FakeSts

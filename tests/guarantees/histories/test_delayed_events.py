@@ -11,7 +11,7 @@ from claim_check.outbox import wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings
 from claim_check_ops.operations.find import search
-from claim_check_ops.operations.status import collect
+from claim_check_ops.operations.status import leftovers
 from claim_check_ops.shell.text import iso
 from tests.support.simulation.shop import TENANT
 from tests.support.simulation.warehouse import Warehouse
@@ -162,6 +162,6 @@ def test_status_reads_a_bounded_number_of_waiting_rows(account, warehouse, store
     read = []
     unwatched = type(store).open_rows
     monkeypatch.setattr(type(store), "open_rows", open_rows)
-    monkeypatch.setattr(collect, "MAX_ROWS", 2)
+    monkeypatch.setattr(leftovers, "MAX_ROWS", 2)
     assert outboxes(account) == {"outbox": (0, [])}
     assert len(read) == (0 if warehouse.database_url else 2)

@@ -24,7 +24,7 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.tokens import lazy_number
-from claim_check_ops.operations.status.collect import OWN_QUEUE
+from claim_check_ops.operations.status.leftovers import OWN_QUEUE
 from tests.support.templates import (
     all_errors_of,
     broken_rules_of,

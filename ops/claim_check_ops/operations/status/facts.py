@@ -9,6 +9,7 @@ from typing import Final
 from claim_check.inbox import InboxRow, Status
 from claim_check.outbox.rows import OutboxRow
 from claim_check.settings import ConsumerSettings, IngestSettings
+from claim_check.spec.tables import OutboxState
 from claim_check_ops.discovery.file_routes import RouteFault
 from claim_check_ops.operations.dlq.announcement import Running
 from claim_check_ops.shell.aws import Queue
@@ -16,6 +17,8 @@ from claim_check_ops.shell.suggestions import suggest
 
 MAX_ROWS: Final = 1000
 """The maximum number of rows to read from a table for each state. It's enough to spot problems, and is fast."""
+
+UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
 
 WINDOW: Final = timedelta(minutes=10)
 """How far back metrics are read. AWS reports them every minute, except for idle queues and functions."""

@@ -13,7 +13,8 @@ from claim_check.errors import ReadRefused, Unavailable
 from claim_check_ops.local.function_output import FunctionOutput
 from claim_check_ops.local.monitoring import QueueMetrics
 from claim_check_ops.operations.dlq.role import ConsumerRole
-from claim_check_ops.operations.status.collect import read_metrics, unread_queues
+from claim_check_ops.operations.status.leftovers import unread_queues
+from claim_check_ops.operations.status.metrics import read_metrics
 from claim_check_ops.shell import aws
 from claim_check_ops.shell.aws import find_queue, get_queue
 from tests.support.harness import Fakes

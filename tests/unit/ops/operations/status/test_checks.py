@@ -23,7 +23,9 @@ from claim_check_ops.discovery.components import Consumer, Ingest, Outbox, Webho
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.status.checks import active_alarms
-from claim_check_ops.operations.status.collect import read_alarms, read_component, unread_queues
+from claim_check_ops.operations.status.collect import read_alarms
+from claim_check_ops.operations.status.components import read_component
+from claim_check_ops.operations.status.leftovers import unread_queues
 from claim_check_ops.operations.status.model import Component, Finding
 from claim_check_ops.shell import aws
 from claim_check_ops.shell.suggestions import aws_for_emulator

@@ -203,7 +203,7 @@ def test_consumers_share_a_database_if_its_host_and_name_or_its_secret_match(
 ):
     monkeypatch.delenv("CLAIM_CHECK_CONSUMER")
     monkeypatch.setattr(
-        "claim_check_ops.operations.status.collect.database", Mock(side_effect=Unavailable("no server"))
+        "claim_check_ops.operations.status.postgres.database", Mock(side_effect=Unavailable("no server"))
     )
     urls = {"documents": own, "audit": other}
     command.services.functions.functions = {
@@ -241,7 +241,7 @@ def test_deleted_queue_that_is_still_listed_is_ignored(command, monkeypatch) -> 
 def test_webhooks_without_endpoints_are_healthy(command, monkeypatch) -> None:
     webhooks = WebhookSettings.to_environment(table="hooks", secret="s")
     command.services.functions.functions = {"function": VARIABLES | webhooks}
-    monkeypatch.setattr("claim_check_ops.operations.status.collect._read_endpoints", lambda *_: [])
+    monkeypatch.setattr("claim_check_ops.operations.status.components._read_endpoints", lambda *_: [])
     assert command.run("status", "--component", "hooks")[0] == 0
 
 

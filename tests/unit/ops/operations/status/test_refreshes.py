@@ -11,7 +11,7 @@ from flask import Flask
 from claim_check.settings import WebhookSettings
 from claim_check.testing.clock import START
 from claim_check_ops.cli import status as status_command
-from claim_check_ops.operations.status import collect
+from claim_check_ops.operations.status import components
 from claim_check_ops.shell import aws
 from claim_check_ops.ui import pages
 from tests.support.status_world import DLQ, VARIABLES, VISIBLE, Command
@@ -40,7 +40,7 @@ class Account(Command):
         self.services.cloudwatch.get_metric_data = self._get_metric_data
         monkeypatch.setattr("time.time", lambda: self.now)
         monkeypatch.setattr(aws, "client", self._client)
-        monkeypatch.setattr(collect, "DynamoDbEndpoints", lambda *_: SimpleNamespace(every=self._scan))
+        monkeypatch.setattr(components, "DynamoDbEndpoints", lambda *_: SimpleNamespace(every=self._scan))
 
     def _client(self, service):
         if self.failing == service:
