@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 from rich.console import Console
 
-from claim_check_ops.cli.global_options import interruption_text
+from claim_check_ops.cli.interruptions import interruption_text
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import DryRun

@@ -8,8 +8,8 @@ import copy
 import os
 import re
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -18,12 +18,13 @@ from typer.core import TyperGroup
 
 from claim_check.errors import InvalidSetting
 from claim_check.spec.environment import reject_retired_variables
+from claim_check_ops.cli.interruptions import reporting_interruption
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import new_session, without_credentials
 from claim_check_ops.shell.process import owns_process
 from claim_check_ops.shell.profiles import chosen_account, exported_profile
 from claim_check_ops.shell.progress_line import progress_hidden
-from claim_check_ops.shell.suggestions import RunningCommand, running, running_command
+from claim_check_ops.shell.suggestions import RunningCommand, running
 from claim_check_ops.shell.text import printable
 lazy from claim_check.aws.session import shared
 lazy from claim_check_ops.local.running import NotRunning, adopt
@@ -35,24 +36,6 @@ _REGION: Final = re.compile(r"(?=.{1,63}$)[a-z][a-z0-9]*(-[a-z0-9]+)*")
 
 _until_exit: Final = ExitStack()
 """Never closed, so that a handler's threads and exit hooks keep the account after the command has returned."""
-
-_REPEAT: Final = "To finish, run the same command again."
-
-ADVICE: Final = {
-    "catch-up": f"Some files may not have been enqueued. {_REPEAT}",
-    "db migrate": f"The tables may not be up to date. {_REPEAT}",
-    "erase": f"Some of the data may not have been deleted. {_REPEAT}",
-    "inbox rerun": f"Some events may not have been sent. {_REPEAT}",
-    "inbox skip": f"The event may not have been skipped. {_REPEAT}",
-    "ingest reconcile": "Some differences may not have been queued. To resume, run it again without --restart.",
-    "init": "The project may be incomplete. Empty its folder, and run the same command again.",
-    "local deploy": f"Your changes may not have been deployed. {_REPEAT}",
-    "outbox discard": f"Some messages may already have been discarded. {_REPEAT}",
-    "outbox retry": f"Some messages may not have been retried. {_REPEAT}",
-    "verify": "The stack wasn't verified. Test data may remain, including messages in its dead-letter queues.",
-    "webhooks add": f"The endpoint may already be receiving events. {_REPEAT}",
-    "webhooks remove": f"The endpoint may still be receiving events. {_REPEAT}",
-}
 
 
 def _collect(context: typer.Context, parameter: typer.CallbackParam, value: Any) -> Any:
@@ -197,19 +180,3 @@ def _outcome(response: Mapping[str, Any]) -> str:
     if not code or code.isdecimal():  # without a code from AWS, botocore's message is the response's body
         return status
     return without_credentials(f"{status} {code}: {error.get('Message') or '-'}")
-
-
-def interruption_text(command: str) -> str:
-    if running_command().options.get("--dry-run"):
-        return "Interrupted. The preview is incomplete, and nothing was changed."
-    return f"Interrupted. {ADVICE.get(command, '')}".strip()
-
-
-@contextmanager
-def reporting_interruption(command: str) -> Iterator[None]:
-    """Print `interruption_text` if the block is interrupted. Typer would exit without a word."""
-    try:
-        yield
-    except KeyboardInterrupt:
-        terminal.warn(interruption_text(command))
-        raise

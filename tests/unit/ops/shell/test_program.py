@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 
 from claim_check_ops.__main__ import main
 from claim_check_ops.cli import app
-from claim_check_ops.cli.global_options import ADVICE
+from claim_check_ops.cli.interruptions import ADVICE
 from claim_check_ops.local import CdkCliError, cdk_cli
 from tests.support.scripted_aws import scripted_aws
 
