@@ -29,10 +29,7 @@ from claim_check_ops.discovery.inventory import (
 from claim_check_ops.operations.alarm_topics import ALARM_SECTION, notifications, topic_faults
 from claim_check_ops.operations.status import checks
 from claim_check_ops.operations.status.components import Region, read_component
-from claim_check_ops.operations.status.facts import (
-    Alarm,
-    EventSourceMapping,
-)
+from claim_check_ops.operations.status.facts import Alarm, EventSourceMapping
 from claim_check_ops.operations.status.leftovers import former_consumers, former_destinations, unread_queues
 from claim_check_ops.operations.status.minute_cache import once_a_minute
 from claim_check_ops.operations.status.model import Component, Finding, Status

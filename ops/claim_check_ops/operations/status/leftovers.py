@@ -18,10 +18,7 @@ from claim_check.messages.delivery import queue_name
 from claim_check.outbox import wiring
 from claim_check.settings import ConsumerSettings, RelaySettings
 from claim_check_ops.operations.status import checks
-from claim_check_ops.operations.status.facts import (
-    MAX_ROWS,
-    UNSENT,
-)
+from claim_check_ops.operations.status.facts import MAX_ROWS, UNSENT
 from claim_check_ops.operations.status.metrics import read_metrics
 from claim_check_ops.operations.status.minute_cache import once_a_minute
 from claim_check_ops.operations.status.model import Component

@@ -9,10 +9,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from claim_check.errors import Unavailable
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
-from claim_check_ops.operations.status.facts import (
-    WINDOW,
-    Metrics,
-)
+from claim_check_ops.operations.status.facts import WINDOW, Metrics
 from claim_check_ops.operations.status.minute_cache import once_a_minute
 
 if TYPE_CHECKING:

@@ -9,10 +9,7 @@ from typing import Final, Self
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError
-from claim_check_ops.operations.status.facts import (
-    MAX_ROWS,
-    FailedRead,
-)
+from claim_check_ops.operations.status.facts import MAX_ROWS, FailedRead
 from claim_check_ops.shell import aws
 
 _THREADS: Final = 16
