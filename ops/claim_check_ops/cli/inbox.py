@@ -10,7 +10,6 @@ lazy from rich.table import Table
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
-from claim_check_ops.cli.dlq import Terminal, how_to_start, offer, plan_table, sending_progress, show_report
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
 from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Preview, plan_document
 from claim_check_ops.operations.events.lookup import MAX_ROWS
@@ -29,9 +28,11 @@ from claim_check_ops.shell.options import (
 )
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.terminal import AsJson
+from claim_check_ops.shell.terminal import AsJson, offer
 from claim_check_ops.shell.text import counted, format_duration, iso, pasteable
 lazy from claim_check.inbox import InboxRow
+lazy from claim_check_ops.cli.observer import TerminalObserver
+lazy from claim_check_ops.cli.resending import how_to_start, plan_table, sending_progress, show_report
 lazy from claim_check_ops.discovery.catalog import discover
 lazy from claim_check_ops.discovery.components import Consumer
 lazy from claim_check_ops.operations.dlq.inbox_copies import export_command
@@ -359,7 +360,7 @@ def rerun(
         )
         wanted = CompletedEvents(selection=selection, after=since or 0.0, before=before)
         limit = Limit(rate=rate, bytes_per_second=max_bytes_per_second)
-        plan = plan_rerun(consumer, wanted, limit, Terminal(), former=former, dry_run=dry_run)
+        plan = plan_rerun(consumer, wanted, limit, TerminalObserver(), former=former, dry_run=dry_run)
         if dry_run:
             _show_preview(plan, plan.preview(), as_json=as_json)
             return

@@ -16,7 +16,8 @@ from claim_check.messages.payload_kinds import Claim
 from claim_check.runtime import Runtime
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check.spec.tables import InboxState
-from claim_check_ops.cli.dlq import group_lines, messages_table, plan_table
+from claim_check_ops.cli.dlq.listing import group_lines, messages_table
+from claim_check_ops.cli.resending import plan_table
 from claim_check_ops.operations.dlq import views
 from claim_check_ops.operations.dlq.groups import Group, Groups
 from claim_check_ops.operations.dlq.listing import ListedMessage

@@ -48,7 +48,7 @@ def _narrow_terminal(monkeypatch):
 def test_dlq_show_passes_a_senders_attribute_as_one_search_term(logged_id, fifo, tmp_path, monkeypatch):
     world = DlqWorld(fifo=fifo)
     dlq = replace(world.dlq(), log_group="Shop-orders")
-    monkeypatch.setattr("claim_check_ops.cli.dlq.find_dlq", lambda *_, **__: dlq)
+    monkeypatch.setattr("claim_check_ops.cli.dlq.queue.find_dlq", lambda *_, **__: dlq)
     identity = world.put_dead("{}", deadLettered=json.dumps({"originalMessageId": logged_id}))
     printed = Command(world, tmp_path, monkeypatch).run("show", identity)
     (words,) = pasted(re.search("aws logs.*?text\n", printed, re.DOTALL)[0])

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from claim_check.errors import InvalidSetting
-from claim_check_ops.cli.dlq import sending_progress
+from claim_check_ops.cli.resending import sending_progress
 from claim_check_ops.discovery.catalog import Catalog, Target
 from claim_check_ops.operations.dlq.queue import Sample
 from tests.support.dlq_command import FAST, Command

@@ -12,7 +12,7 @@ from claim_check.drops.notifications import claim_of, event_of
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope_codec import encode
 from claim_check.spec.limits import DAY_SECONDS
-from claim_check_ops.cli.dlq import group_lines
+from claim_check_ops.cli.dlq.listing import group_lines
 from claim_check_ops.operations.dlq.groups import Groups
 from claim_check_ops.operations.dlq.ingests import NotificationInspector
 from claim_check_ops.operations.dlq.views import files_of

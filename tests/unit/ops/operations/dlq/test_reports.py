@@ -259,7 +259,7 @@ def test_causes_are_not_listed_if_each_reason_has_one(two_dead):
 
 
 def test_causes_beyond_the_limit_are_counted(two_dead, monkeypatch):
-    monkeypatch.setattr("claim_check_ops.cli.dlq._MAX_CAUSES", 1)
+    monkeypatch.setattr("claim_check_ops.cli.dlq.delete._MAX_CAUSES", 1)
     add_another_cause(two_dead.world)
     assert "and 1 more" in two_dead.run("delete", "--since=1d")
 

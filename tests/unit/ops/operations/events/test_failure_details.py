@@ -40,7 +40,7 @@ def test_dlq_show_searches_the_log_for_the_id_that_the_consumer_logged(tmp_path,
     (dead_id,) = world.dead_ids()
     assert f"search the consumer's log for {sent.sqs_message_id}" in " ".join(command.run("show", dead_id).split())
 
-    monkeypatch.setattr("claim_check_ops.cli.dlq.find_dlq", lambda *_, **__: dlq)
+    monkeypatch.setattr("claim_check_ops.cli.dlq.queue.find_dlq", lambda *_, **__: dlq)
     lines = command.run("show", dead_id).replace("\\\n", "").splitlines()
     (words,) = [shlex.split(line) for line in lines if "aws logs" in line]
     options = dict(zip(words[3::2], words[4::2], strict=True))

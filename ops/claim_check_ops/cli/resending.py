@@ -1,0 +1,91 @@
+"""The plan, the progress, and the report of ``dlq redrive`` and ``inbox rerun``, which differ only in their verb."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import reduce
+from itertools import compress
+
+import typer
+from rich.console import Console
+lazy from rich.table import Table
+
+from claim_check_ops.operations.dlq.pace import Limit
+from claim_check_ops.operations.dlq.planner import Planned
+from claim_check_ops.operations.dlq.queue import AT_LIMIT
+from claim_check_ops.operations.dlq.redrive import Estimate, Preview
+from claim_check_ops.operations.dlq.report import Report, Stayed
+from claim_check_ops.operations.dlq.sending import OnProgress
+from claim_check_ops.operations.dlq.summaries import PARTICIPLES, by_cause, estimate_in_words, report_lines
+from claim_check_ops.operations.dlq.views import Verb
+from claim_check_ops.operations.events.dead_letters import without_values
+from claim_check_ops.shell import terminal
+from claim_check_ops.shell.text import common_text, counted, format_size
+
+
+def plan_table(planned: Sequence[Planned], verb: Verb = "redrive") -> Table:
+    """Build a table with one row for the messages that are treated alike for the same reason, largest first."""
+    groups: dict[tuple[str, str, str | None, str], list[Planned]] = {}
+    actions = {"send": verb, "stay": "leave", "done": "delete"}
+    for step in planned:
+        queue = step.destination.name if step.destination and step.action == "send" else None
+        groups.setdefault((actions[step.action], step.code, queue, without_values(step.text)), []).append(step)
+    rows = []
+    for (action, why, queue, _), steps in sorted(groups.items(), key=lambda item: -len(item[1])):
+        size = format_size(sum(step.message.payload_bytes for step in steps))
+        text = reduce(common_text, (step.text for step in steps))
+        rows.append((action, why, queue, len(steps), size, text))
+    headings = "action", "why", "queue", ">messages", ">payload", "explanation"
+    is_used = [not rows or any(row[column] for row in rows) for column in range(len(headings))]
+    return terminal.table("Plan", compress(headings, is_used), (compress(row, is_used) for row in rows))
+
+
+def how_to_start(preview: Preview, limit: Limit, verb: Verb = "redrive") -> str:
+    estimate = Estimate.of(preview.steps, limit)
+    if estimate.messages:
+        return f"Nothing was sent. {estimate_in_words(estimate, verb)} To start, add --go."
+    if completed := len(preview.with_action("done")):
+        return f"There is nothing to send. To delete {counted(completed, 'obsolete message')}, add --go."
+    return "There is nothing to send."
+
+
+def show_report(report: Report, *, as_json: bool, verb: Verb = "redrive", **document: object) -> None:
+    stayed = [_stayed_table(report.stayed, verb)] if report.stayed else []
+    lines = report_lines(report, verb)
+    advice = "To continue, run the same command again."
+    if report.canary_lost_place:
+        advice = "Run the same command again only once the canary is completed, or its group loses its order."
+    interruption = ""
+    if report.interrupted:
+        interruption = f"The {verb} was interrupted. {advice}"
+    elif report.stopped is not None or report.canary_lost_place:
+        lines.append(advice)
+    result = {"dryRun": False, **document, **report.document()}
+    terminal.show(result, *stayed, *lines, as_json=as_json, interruption=interruption)
+    if as_json and report.at_limit:
+        terminal.warn(f"{AT_LIMIT}.")
+    if report.interrupted:
+        raise typer.Exit(terminal.INTERRUPTED)
+    if report.unmatched_ids or not report.succeeded:
+        raise typer.Exit(terminal.FAILED)
+
+
+def _stayed_table(stayed: Sequence[Stayed], verb: Verb) -> Table:
+    rows = (
+        (code, len(messages), text, ", ".join(message.id for message in messages[:3]))
+        for code, text, messages in by_cause(stayed)
+    )
+    return terminal.table(f"Not {PARTICIPLES[verb]}", ("why", ">messages", "explanation", "first IDs"), rows)
+
+
+@contextmanager
+def sending_progress(total: int) -> Iterator[OnProgress]:
+    with terminal.progress(Console(stderr=True), "") as show:
+        sent = 0
+
+        def update(step: str, messages: int, _: int) -> None:
+            nonlocal sent
+            sent += messages
+            count = f"Sent {sent:,} of about {counted(max(sent, total), 'message')}"
+            show(count if step == "sent" else f"{count} ({step})")
+
+        yield update
