@@ -12,13 +12,14 @@ lazy from rich.filesize import decimal
 lazy from rich.table import Table
 
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
-from claim_check_ops.operations.find.search import MAX_ROWS, search
+from claim_check_ops.operations.defaults import MAX_SEARCH_ROWS
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import Tenants, Types, age_or_time
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.terminal import wrapped_command
 from claim_check_ops.shell.text import camel_case, counted, iso
 lazy from claim_check_ops.operations.find.results import FoundEvent, Gap, SearchResult
+lazy from claim_check_ops.operations.find.search import search
 lazy from claim_check_ops.operations.find.wording import Omission
 
 _COMMANDS_PER_STATE: Final = 3
@@ -52,7 +53,7 @@ def find(
     limit: Annotated[int, typer.Option(min=1, help="Maximum number of lines. Unfinished events have priority.")] = 50,
     max_rows: Annotated[
         int, typer.Option(min=1, help="Maximum number of rows to read from each table, or keys from each S3 prefix.")
-    ] = MAX_ROWS,
+    ] = MAX_SEARCH_ROWS,
     target: ConsumerTarget,
     as_json: terminal.AsJson = False,
 ) -> None:

@@ -11,8 +11,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
-from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Preview, plan_document
-from claim_check_ops.operations.events.lookup import MAX_ROWS
+from claim_check_ops.operations.defaults import DEFAULT_RATE, MAX_LOOKUP_ROWS
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
 from claim_check_ops.shell.options import (
@@ -38,6 +37,7 @@ lazy from claim_check_ops.discovery.components import Consumer
 lazy from claim_check_ops.operations.dlq.inbox_copies import export_command
 lazy from claim_check_ops.operations.dlq.pace import Limit
 lazy from claim_check_ops.operations.dlq.planner import Planned
+lazy from claim_check_ops.operations.dlq.redrive import Preview, plan_document
 lazy from claim_check_ops.operations.events.advice import MAY_BE_MOVED, after_skip, committed_items, what_stays
 lazy from claim_check_ops.operations.events.row_views import row_document, row_facts, state_in_words
 lazy from claim_check_ops.operations.events.selection import Selection
@@ -78,7 +78,7 @@ def show(
     *,
     tenant: Tenant = None,
     target: ConsumerTarget,
-    max_rows: MaxRows = MAX_ROWS,
+    max_rows: MaxRows = MAX_LOOKUP_ROWS,
     as_json: AsJson = False,
 ) -> None:
     """Show what the inbox knows about an event or message.
@@ -126,7 +126,7 @@ def list_rows(
     tenant: Annotated[str | None, typer.Option(help="Only rows of this tenant.")] = None,
     limit: Annotated[int, typer.Option(help="Maximum number of rows to print.", min=1)] = 50,
     target: ConsumerTarget,
-    max_rows: MaxRows = MAX_ROWS,
+    max_rows: MaxRows = MAX_LOOKUP_ROWS,
     as_json: AsJson = False,
 ) -> None:
     """List unfinished events, starting with those that have been idle the longest.

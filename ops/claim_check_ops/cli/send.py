@@ -15,15 +15,6 @@ lazy from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, 
 from claim_check.errors import ClaimCheckError
 from claim_check.settings import ProducerSettings, WireFormat
 from claim_check_ops.discovery.start_check import CannotStart
-from claim_check_ops.operations.send import (
-    STDIN,
-    File,
-    Sent,
-    batches,
-    checked_files,
-    is_destination_implied,
-    send_files,
-)
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import ExpiredToken, expiry_as_aws_error, explained
 from claim_check_ops.shell.options import parse_duration
@@ -41,6 +32,15 @@ lazy from claim_check.runtime import Runtime
 lazy from claim_check_ops.discovery.catalog import Target, discover
 lazy from claim_check_ops.discovery.producer_lookup import producer_settings, subscribers_of
 lazy from claim_check_ops.operations.events.advice import LOADED_TWICE
+lazy from claim_check_ops.operations.send import (
+    STDIN,
+    File,
+    Sent,
+    batches,
+    checked_files,
+    is_destination_implied,
+    send_files,
+)
 lazy from claim_check_ops.operations.send_outcomes import Awaited, awaited_behind, outcomes, state_document, state_text
 
 WAIT_SECONDS: Final = 300

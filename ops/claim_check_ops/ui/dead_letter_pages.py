@@ -13,11 +13,11 @@ from flask import abort, redirect, render_template, request
 from werkzeug import Response
 
 from claim_check.errors import InvalidSetting
+from claim_check_ops.operations.defaults import DEFAULT_RATE, DEFAULT_SAMPLE
 from claim_check_ops.operations.dlq.announcement import stop_all
-from claim_check_ops.operations.dlq.listing import DEFAULT_SAMPLE
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Confirmed, ConfirmedPlanner, Estimate, Plan
+from claim_check_ops.operations.dlq.redrive import Confirmed, ConfirmedPlanner, Estimate, Plan
 from claim_check_ops.operations.dlq.redrive import plan as plan_redrive
 from claim_check_ops.operations.dlq.sending import RedriveOptions
 from claim_check_ops.operations.dlq.views import headline

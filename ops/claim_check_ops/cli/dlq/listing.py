@@ -10,15 +10,7 @@ lazy from rich.text import Text
 
 from claim_check_ops.cli.dlq.options import Filters, Queue, QueueOptions
 from claim_check_ops.cli.targets import ConsumerOrIngestTarget, with_option_groups
-from claim_check_ops.operations.dlq.listing import (
-    DEFAULT_SAMPLE,
-    ConsumerListing,
-    ListedMessage,
-    Listing,
-    list_consumer,
-    list_messages,
-    several_consumers,
-)
+from claim_check_ops.operations.defaults import DEFAULT_SAMPLE
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
 from claim_check_ops.shell.text import counted, format_duration, format_size
@@ -26,6 +18,14 @@ lazy from claim_check_ops.cli.dlq.queue import dlq_exit_codes, exit_if_incomplet
 lazy from claim_check_ops.cli.observer import TerminalObserver
 lazy from claim_check_ops.operations.dlq import views
 lazy from claim_check_ops.operations.dlq.groups import Group, Replaceable
+lazy from claim_check_ops.operations.dlq.listing import (
+    ConsumerListing,
+    ListedMessage,
+    Listing,
+    list_consumer,
+    list_messages,
+    several_consumers,
+)
 lazy from claim_check_ops.operations.dlq.selecting import unmatched_ids
 lazy from claim_check_ops.operations.dlq.summaries import REDRIVE_NEEDS_A_CHANGE, group_facts
 lazy from claim_check_ops.operations.events.selection import Selection

@@ -7,7 +7,7 @@ import typer
 
 from claim_check_ops.cli.dlq.options import DlqUrl, Filters, Queue, QueueOptions, age_option
 from claim_check_ops.cli.targets import ConsumerOrIngestTarget, with_option_groups
-from claim_check_ops.operations.dlq.redrive import DEFAULT_RATE, Plan, Preview, plan_document
+from claim_check_ops.operations.defaults import DEFAULT_RATE
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import BytesPerSecond, DryRun, Rate
 from claim_check_ops.shell.terminal import AsJson
@@ -16,6 +16,7 @@ lazy from claim_check_ops.cli.resending import how_to_start, plan_table, sending
 lazy from claim_check_ops.operations.dlq import views
 lazy from claim_check_ops.operations.dlq.announcement import stop_all
 lazy from claim_check_ops.operations.dlq.pace import Limit
+lazy from claim_check_ops.operations.dlq.redrive import Plan, Preview, plan_document
 lazy from claim_check_ops.operations.dlq.redrive import plan as plan_redrive
 lazy from claim_check_ops.operations.dlq.role import ConsumerRole
 lazy from claim_check_ops.operations.dlq.sending import RedriveOptions

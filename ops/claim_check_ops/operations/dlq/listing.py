@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -22,8 +22,6 @@ from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.aws import explained
 from claim_check_ops.shell.suggestions import running, running_command, suggest
-
-DEFAULT_SAMPLE: Final = 1000
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -32,11 +32,11 @@ from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
 from claim_check.worker.wiring import polled_queue
 from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.components import Consumer, Ingest
+from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
 from claim_check_ops.operations.dlq.ingests import NoRows, NotificationInspector, queue_settings
 from claim_check_ops.operations.dlq.role import ConsumerRole
 from claim_check_ops.operations.events.advice import ONLY_HERE
 from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, MessageInspector, Origins
-from claim_check_ops.operations.events.lookup import MAX_ROWS
 from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest
 
@@ -258,7 +258,7 @@ class DeadLetterQueue:
     def dead_lettered_rows(self) -> list[InboxRow]:
         """Return the consumer's rows of dead letters, or none if the operator may not search the inbox."""
         try:
-            rows = islice(self.inbox.open_rows(self.settings.consumer, state="DEAD_LETTERED"), MAX_ROWS)
+            rows = islice(self.inbox.open_rows(self.settings.consumer, state="DEAD_LETTERED"), MAX_LOOKUP_ROWS)
             return [row for row in rows if row.is_dead_letter]
         except ClaimCheckError, ClientError:
             return []

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Final, NamedTuple, Self
+from typing import NamedTuple, Self
 
 from claim_check_ops.operations.dlq.announcement import Announcement, Stopped
 from claim_check_ops.operations.dlq.order import order_warnings, out_of_order, with_waiting_groups
@@ -24,8 +24,6 @@ from claim_check_ops.operations.dlq.views import Document
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.notes import Note
-
-DEFAULT_RATE: Final = 10.0
 
 type Progress = Callable[[int], AbstractContextManager[OnProgress]]
 """Wraps the sending of about this many messages."""

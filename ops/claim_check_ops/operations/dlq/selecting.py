@@ -14,12 +14,13 @@ from botocore.exceptions import ClientError
 from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check.inbox import InboxRow, Status
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
+from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
 from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Observer, Sample
 from claim_check_ops.operations.dlq.uploads import dropped_original
 from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.events.advice import next_step
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.lookup import END_OF_TIME, MAX_ROWS, EventIds, find, tenant_of
+from claim_check_ops.operations.events.lookup import END_OF_TIME, EventIds, find, tenant_of
 from claim_check_ops.operations.events.selection import Selection, if_expired
 from claim_check_ops.shell.suggestions import suggest
 
@@ -150,7 +151,7 @@ def check_other_tenants(
     if not in_doubt:
         return
     try:
-        rows = list(islice(dlq.inbox.open_rows(dlq.settings.consumer), MAX_ROWS))
+        rows = list(islice(dlq.inbox.open_rows(dlq.settings.consumer), MAX_LOOKUP_ROWS))
     except ClaimCheckError, ClientError:  # permission to search the inbox is optional
         dlq.observer.warn("Warning: The inbox could not be searched for other tenants with this ID.")
         return
@@ -184,13 +185,13 @@ def _doubt(dlq: DeadLetterQueue, identity: str, tenants: set[str], *, unseen: in
     try:
         unfinished = dlq.inbox.open_rows(consumer)
         completed = dlq.inbox.completed_rows(consumer, after=0, before=END_OF_TIME)
-        rows = list(islice(chain(unfinished, completed), MAX_ROWS + 1))
+        rows = list(islice(chain(unfinished, completed), MAX_LOOKUP_ROWS + 1))
     except ClaimCheckError, ClientError:
         return "another tenant may use this ID too, and the inbox could not be searched"
     if others := _of_other_tenants(rows, identity, tenants):
         return f"several tenants use this ID: {', '.join(sorted(tenants | set(map(tenant_of, others))))}"
-    if len(rows) > MAX_ROWS:
-        return f"another tenant may use this ID too, and the inbox has more than {MAX_ROWS:,} rows to search"
+    if len(rows) > MAX_LOOKUP_ROWS:
+        return f"another tenant may use this ID too, and the inbox has more than {MAX_LOOKUP_ROWS:,} rows to search"
     return None
 
 

@@ -13,8 +13,7 @@ from claim_check.inbox import InboxReader, InboxRow, InboxStore, Status
 from claim_check.spec import tables
 from claim_check.spec.object_keys import id_hash
 from claim_check.states.query import idempotency_keys
-
-MAX_ROWS: Final = 10_000
+from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
 
 NO_TENANT: Final = "-"
 
@@ -71,7 +70,7 @@ def find(
     *,
     consumer: str,
     tenant: str | None,
-    max_rows: int = MAX_ROWS,
+    max_rows: int = MAX_LOOKUP_ROWS,
     with_rejections: bool = False,
 ) -> list[InboxRow]:
     """Find a consumer's rows for an ID by key lookup or, failing that, by searching its unfinished rows.
@@ -122,7 +121,7 @@ def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_r
 
 
 def find_completed(
-    store: InboxStore, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_ROWS
+    store: InboxStore, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_LOOKUP_ROWS
 ) -> list[InboxRow]:
     ids = EventIds([identity])
     rows = some_completed_rows(store, consumer, after=0.0, max_rows=max_rows)

@@ -8,13 +8,13 @@ from datetime import datetime
 from functools import cached_property
 
 from claim_check.errors import InvalidSetting
-from claim_check.inbox import InboxRow, Status
-from claim_check.outbox.rows import OutboxRow
 from claim_check.spec.object_keys import parse_object_key, tenant_prefix
-from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.lookup import EventIds, tenant_of
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
+lazy from claim_check.inbox import InboxRow, Status
+lazy from claim_check.outbox.rows import OutboxRow
+lazy from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+lazy from claim_check_ops.operations.events.lookup import EventIds, tenant_of
 
 
 @dataclass(frozen=True, kw_only=True)

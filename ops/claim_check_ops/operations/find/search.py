@@ -21,6 +21,7 @@ from claim_check.spec import tables
 from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, UNNAMED, Target, discover
 from claim_check_ops.discovery.components import Consumer, Ingest, Outbox
 from claim_check_ops.discovery.inventory import Inventory, WorkersUnknown, unreadable, why_unreadable
+from claim_check_ops.operations.defaults import MAX_SEARCH_ROWS
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.consumers import ConsumerSearch, domain_ref_in
@@ -30,9 +31,6 @@ from claim_check_ops.operations.find.results import NOT_RECEIVED, FoundEvent, Ga
 from claim_check_ops.operations.find.wording import Omission, Remark
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
-
-MAX_ROWS: Final = 200_000
-"""The default limit on the rows read from each table, and on the keys read from each file location."""
 
 _SAMPLE_ROWS: Final = 1000
 """The number of rows to sample from each inbox when suggesting other tenants."""
@@ -53,7 +51,7 @@ def search(
     types: Collection[str] = (),
     since: float | None = None,
     before: float | None = None,
-    max_rows: int = MAX_ROWS,
+    max_rows: int = MAX_SEARCH_ROWS,
     on_progress: Callable[[str], object] = lambda _: None,
     receive: Callable[..., Sample] = DeadLetterQueue.sample,
 ) -> SearchResult:

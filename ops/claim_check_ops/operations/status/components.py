@@ -27,8 +27,8 @@ from claim_check.spec.tables import InboxState, OutboxState
 from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery import components as deployed
 from claim_check_ops.discovery.file_routes import RouteFault, route_faults
+from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
 from claim_check_ops.operations.dlq.announcement import Running, running
-from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.events.lookup import some_completed_rows
 from claim_check_ops.operations.status import checks
 from claim_check_ops.operations.status.facts import (
@@ -149,7 +149,7 @@ def _read_skips(facts: QueueFacts) -> float | None:
         return None
     store = inbox_stores.inbox_table(settings.inbox_table)
     delay = DEFAULT_BACKOFF.cap
-    rows = some_completed_rows(store, settings.consumer, after=facts.now - delay, max_rows=lookup.MAX_ROWS)
+    rows = some_completed_rows(store, settings.consumer, after=facts.now - delay, max_rows=MAX_LOOKUP_ROWS)
     return max((row.updated_at + delay for row in rows if row.status is RowStatus.SKIPPED), default=None)
 
 

@@ -21,7 +21,6 @@ from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery.components import Consumer, Ingest, Outbox, Webhooks
 from claim_check_ops.discovery.inventory import DeployedFunction
-from claim_check_ops.operations.events import lookup
 from claim_check_ops.operations.status.checks import active_alarms
 from claim_check_ops.operations.status.collect import read_alarms
 from claim_check_ops.operations.status.components import read_component
@@ -495,7 +494,7 @@ def test_status_reports_a_stalled_queue_when_no_event_of_the_consumer_was_recent
 def test_stalled_queue_warning_mentions_skipped_messages_if_the_inbox_scan_was_cut_short(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(lookup, "MAX_ROWS", 1)
+    monkeypatch.setattr("claim_check_ops.operations.status.components.MAX_LOOKUP_ROWS", 1)
     found = after_a_skip(row("COMPLETED", "a"), row("COMPLETED", "b"), row("COMPLETED", "c", last_code="Skipped"))
     assert any("if you just skipped one, its group continues within 15 minutes" in what for what in problems(found))
 
