@@ -90,7 +90,9 @@ def catch_up(
             on_warning=lambda warning: terminal.warn(str(warning)),
             on_progress=progress,
         )
-    terminal.show({"dryRun": dry_run, **found.document()}, *map(str, found.notes(dry_run=dry_run)), as_json=as_json)
+    terminal.show(
+        lambda: {"dryRun": dry_run, **found.document()}, *map(str, found.notes(dry_run=dry_run)), as_json=as_json
+    )
     if found.needs_attention:
         raise typer.Exit(terminal.FAILED)
 

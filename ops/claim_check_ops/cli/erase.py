@@ -1,7 +1,8 @@
 """The ``claim-check erase`` command, which deletes the stored data of a tenant, or of individual events."""
 
 import shlex
-from typing import Annotated
+from functools import partial
+from typing import Annotated, Any
 
 import typer
 from rich.console import Console
@@ -86,16 +87,11 @@ def erase(
     with exit_on_sigterm(), terminal.progress(Console(stderr=True), "") as show:
         erasure.run(stores, on_progress=show)
     _warn_of_unknown_ids(report.unmatched_ids)
-    document = {name: value for name, value in vars(report).items() if name != "senders_objects"}
-    objects = []
-    if reveal:
-        objects = [f"s3://{bucket}/{key}" for bucket, key in sorted(report.senders_objects)]
-        document["senders_objects"] = objects
     terminal.show(
-        camel_case(document),
+        partial(_document, report, reveal=reveal),
         terminal.table(None, ("location", ">to delete" if dry_run else ">deleted"), report.deleted.items()),
         *(f"Not deleted: {line}" for line in report.not_deleted),
-        *objects,
+        *(_senders_objects(report) if reveal else ()),
         *(f"Not covered: {line}" for line in report.not_reached),
         *(["Nothing was deleted. To delete this data, add --go."] if dry_run and report.ended_at else []),
         as_json=as_json,
@@ -103,6 +99,17 @@ def erase(
     )
     if report.ended_at is None or report.not_deleted or report.unmatched_ids:
         raise typer.Exit(terminal.FAILED if report.ended_at else terminal.INTERRUPTED)
+
+
+def _document(report: ErasureReport, *, reveal: bool) -> dict[str, Any]:
+    values = {name: value for name, value in vars(report).items() if name != "senders_objects"}
+    if reveal:
+        values["senders_objects"] = _senders_objects(report)
+    return camel_case(values)
+
+
+def _senders_objects(report: ErasureReport) -> list[str]:
+    return [f"s3://{bucket}/{key}" for bucket, key in sorted(report.senders_objects)]
 
 
 def _warn_of_unknown_ids(ids: list[str]) -> None:

@@ -4,6 +4,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
+from functools import partial
 from typing import Annotated, Any, Final
 
 import typer
@@ -107,22 +108,25 @@ def find(
         )
     most_urgent = sorted(result.events, key=lambda event: (event.finished, event.due_at is not None))[:limit]
     shown = sorted(most_urgent, key=lambda event: event.time)
-    document = {
-        "matching": len(result.events),
-        "complete": result.complete,
-        "events": [_document(event, reveal=reveal) for event in shown],
-        "searched": list(result.searched),
-        "notSearched": [_gap_document(gap) for gap in result.gaps],
-        "otherTenants": list(result.other_tenants),
-    }
     listing = _listing(shown, reveal=reveal) if shown else []
     lines = [*_summary(result, shown, reveal=reveal), *_next_steps(result.events, by_id=bool(identity)), *_gaps(result)]
-    terminal.show(document, *listing, *lines, as_json=as_json)
+    terminal.show(partial(_document, result, shown, reveal=reveal), *listing, *lines, as_json=as_json)
     if not result.events or not result.complete:
         raise typer.Exit(terminal.FAILED)
 
 
-def _document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
+def _document(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool) -> dict[str, Any]:
+    return {
+        "matching": len(result.events),
+        "complete": result.complete,
+        "events": [_event_document(event, reveal=reveal) for event in shown],
+        "searched": list(result.searched),
+        "notSearched": [_gap_document(gap) for gap in result.gaps],
+        "otherTenants": list(result.other_tenants),
+    }
+
+
+def _event_document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
     values = {name: value for name, value in asdict(event).items() if name != "once_per_name"}
     return camel_case(values) | {
         "time": iso(event.time),

@@ -90,7 +90,7 @@ def show(
         matching = rows_with_id(settings, identity, tenant=tenant, max_rows=max_rows)
     now = time.time()
     tables = [terminal.fields(row_facts(row, now=now)) for row in matching]
-    terminal.show({"rows": [row_document(row, now=now) for row in matching]}, *tables, as_json=as_json)
+    terminal.show(lambda: {"rows": [row_document(row, now=now) for row in matching]}, *tables, as_json=as_json)
     if not as_json:
         _mention_moved_messages(matching, settings, now)
     if not matching:
@@ -143,7 +143,7 @@ def list_rows(
         )
     rows, now = found.rows, found.now
     tables = [_rows_table(rows, now)] if rows else []
-    terminal.show(found.document(), *tables, as_json=as_json)
+    terminal.show(found.document, *tables, as_json=as_json)
     if as_json:
         return
     is_filtered = bool(state or reason or stuck or tenant)
@@ -258,8 +258,12 @@ def skip(
         if not dry_run and deadlines.no_rerun is None:
             purpose = "To process it once the consumer accepts it:" if row.is_rejection else "To process it after all:"
             lines += offer(purpose, suggest("inbox rerun", id=row.key, consumer=settings.service))
-    document = {"dryRun": dry_run, **plan.document()}
-    terminal.show(document, terminal.fields(row_facts(row, now=plan.now)), *lines, as_json=as_json)
+    terminal.show(
+        lambda: {"dryRun": dry_run, **plan.document()},
+        terminal.fields(row_facts(row, now=plan.now)),
+        *lines,
+        as_json=as_json,
+    )
 
 
 @app.command()
@@ -372,7 +376,7 @@ def rerun(
 
 
 def _show_preview(plan: RerunPlan, preview: Preview, *, as_json: bool) -> None:
-    document = plan_document(preview.steps, plan.options.limit) | {"dryRun": True, **plan.notes}
+    limit = plan.options.limit
     parts: list[Table | str] = [plan_table(preview.steps, "rerun")]
     if steps := preview.with_action("send"):
         cells = [_rerun_cells(step, plan.events) for step in steps[:_LISTED]]
@@ -380,7 +384,8 @@ def _show_preview(plan: RerunPlan, preview: Preview, *, as_json: bool) -> None:
         if len(steps) > _LISTED:
             parts.append(f"These are the first {_LISTED} of {len(steps):,} events. To list all, add --json.")
         parts += consequences(steps, plan.events)
-    terminal.show(document, *parts, how_to_start(preview, plan.options.limit, "rerun"), as_json=as_json)
+    parts.append(how_to_start(preview, limit, "rerun"))
+    terminal.show(lambda: plan_document(preview.steps, limit) | {"dryRun": True, **plan.notes}, *parts, as_json=as_json)
     if plan.leaves_work_undone or not preview.succeeded:
         raise typer.Exit(terminal.FAILED)
 

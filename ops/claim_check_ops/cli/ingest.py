@@ -76,9 +76,7 @@ def reconcile(
             settings, clients=shared(), runtime=Runtime(), dry_run=dry_run, on_difference=print_key
         ).run(restart=restart, on_progress=lambda counts: progress(f"Compared {counted(counts['listed'], 'object')}"))
     if report.status == "busy":
-        terminal.show(
-            report.to_json(), f"{settings.bucket} is already being compared. Try again later.", as_json=as_json
-        )
+        terminal.show(report.to_json, f"{settings.bucket} is already being compared. Try again later.", as_json=as_json)
         raise typer.Exit(terminal.FAILED)
     counts = report.counts
     differences = ", ".join(f"{counts[kind]:,} {kind}" for kind in ("new", "changed", "gone"))
@@ -94,7 +92,7 @@ def reconcile(
             f" Skipped {counted(counts['archived'], 'archived object')}. Fix: list them with --reveal, and restore "
             "them with `aws s3api restore-object`."
         )
-    terminal.show(report.to_json(), text, as_json=as_json)
+    terminal.show(report.to_json, text, as_json=as_json)
 
 
 @app.command()
@@ -124,4 +122,4 @@ def show(
         raise typer.Exit(terminal.FAILED)
     values = {name: value for name, value in asdict(row).items() if value is not None}
     times = {name: iso(values[name]) for name in _TIMES if name in values}
-    terminal.show(camel_case(values | times), as_json=True)
+    terminal.show_json(camel_case(values | times))

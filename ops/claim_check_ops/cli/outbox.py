@@ -75,7 +75,9 @@ def list_rows(
         listing = "No message has failed permanently."
     if not rows and state != "SCHEDULED" and failed.allows_delays:
         more.append("To see delayed messages, use --state SCHEDULED.")
-    terminal.show({"rows": [row.document() for row in rows], "complete": is_complete}, listing, *more, as_json=as_json)
+    terminal.show(
+        lambda: {"rows": [row.document() for row in rows], "complete": is_complete}, listing, *more, as_json=as_json
+    )
     if retried:
         at_least = "At least " if len(pending) == _PENDING_ROWS else ""
         count = counted(len(retried), "pending message")
@@ -198,7 +200,7 @@ def _discard_lines(decided: Mapping[str, Decided]) -> list[str]:
 
 
 def _show_decisions(decided: Mapping[str, Decided], lines: Sequence[str], *, as_json: bool) -> None:
-    terminal.show({"rows": decided}, *lines, as_json=as_json)
+    terminal.show(lambda: {"rows": decided}, *lines, as_json=as_json)
     if not set(decided.values()) <= outbox.DONE:
         raise typer.Exit(terminal.FAILED)
 
@@ -212,7 +214,7 @@ def _preview_discarding(found: Mapping[str, OutboxRow | Decided], *, as_json: bo
         advice = f"Nothing was discarded. To discard {counted(len(rows), 'message')} for good, add --go."
         parts = [terminal.table(None, _HEADINGS, map(_cells, rows)), *parts, advice]
     outcomes = {key: others.get(key, "would be discarded") for key in found}
-    terminal.show({"dryRun": True, "rows": outcomes}, *parts, as_json=as_json)
+    terminal.show(lambda: {"dryRun": True, "rows": outcomes}, *parts, as_json=as_json)
     if found:
         raise typer.Exit(terminal.FAILED)
 

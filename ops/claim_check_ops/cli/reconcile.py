@@ -2,8 +2,9 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import typer
 from rich.console import Console
@@ -21,7 +22,7 @@ lazy from claim_check.reconciliation import Finding
 lazy from claim_check.reconciliation.unreceived import UnreceivedPayload
 lazy from claim_check_ops.discovery.catalog import discover
 lazy from claim_check_ops.operations.events.advice import REPEAT_CALL
-lazy from claim_check_ops.operations.reconcile import compare, find_scope
+lazy from claim_check_ops.operations.reconcile import Reconciled, compare, find_scope
 
 _MEANINGS: Final = {
     "open": "its event is not finished yet",
@@ -135,18 +136,8 @@ def reconcile(
         raise typer.Exit(terminal.INTERRUPTED) from None
     counts = report.counts
     settings, recent, old = scope.settings, report.unreceived, report.may_have_been_processed
-    documents = [_document(finding, reveal=reveal) for finding in report.samples]
-    lists = {"unreceived": recent, "mayHaveBeenProcessed": old} if reveal else {}
-    revealed = {name: list(map(_unreceived_document, payloads)) for name, payloads in lists.items()}
     terminal.show(
-        {
-            "bucket": settings.bucket,
-            "complete": not skipped,
-            "resumed": report.resumed,
-            **counts,
-            "samples": documents,
-            **revealed,
-        },
+        partial(_document, report, bucket=settings.bucket, complete=not skipped, reveal=reveal),
         _payloads_table(counts),
         _samples_table(report.samples, reveal=reveal),
         *_unreceived_parts(recent, old),
@@ -162,7 +153,21 @@ def reconcile(
         raise typer.Exit(terminal.FAILED)
 
 
-def _document(finding: Finding, *, reveal: bool) -> dict[str, str | None]:
+def _document(report: Reconciled, *, bucket: str, complete: bool, reveal: bool) -> dict[str, Any]:
+    document: dict[str, Any] = {
+        "bucket": bucket,
+        "complete": complete,
+        "resumed": report.resumed,
+        **report.counts,
+        "samples": [_finding_document(finding, reveal=reveal) for finding in report.samples],
+    }
+    if reveal:
+        document["unreceived"] = list(map(_unreceived_document, report.unreceived))
+        document["mayHaveBeenProcessed"] = list(map(_unreceived_document, report.may_have_been_processed))
+    return document
+
+
+def _finding_document(finding: Finding, *, reveal: bool) -> dict[str, str | None]:
     document = {
         "kind": finding.kind,
         "payloadKeyHash": key_hash(finding.key),

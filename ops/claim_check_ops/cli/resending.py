@@ -48,7 +48,8 @@ def how_to_start(preview: Preview, limit: Limit, verb: Verb = "redrive") -> str:
     return "There is nothing to send."
 
 
-def show_report(report: Report, *, as_json: bool, verb: Verb = "redrive", **document: object) -> None:
+def show_report(report: Report, *, as_json: bool, verb: Verb = "redrive", **notes: object) -> None:
+    """Print the report, with the ``notes`` as more keys of its JSON. Exit unless everything succeeded."""
     stayed = [_stayed_table(report.stayed, verb)] if report.stayed else []
     lines = report_lines(report, verb)
     advice = "To continue, run the same command again."
@@ -59,8 +60,13 @@ def show_report(report: Report, *, as_json: bool, verb: Verb = "redrive", **docu
         interruption = f"The {verb} was interrupted. {advice}"
     elif report.stopped is not None or report.canary_lost_place:
         lines.append(advice)
-    result = {"dryRun": False, **document, **report.document()}
-    terminal.show(result, *stayed, *lines, as_json=as_json, interruption=interruption)
+    terminal.show(
+        lambda: {"dryRun": False, **notes, **report.document()},
+        *stayed,
+        *lines,
+        as_json=as_json,
+        interruption=interruption,
+    )
     if as_json and report.at_limit:
         terminal.warn(f"{AT_LIMIT}.")
     if report.interrupted:

@@ -213,7 +213,7 @@ def send(
     if awaited is not None and not interrupted:
         interrupted = _wait(awaited, sent, seconds=WAIT_SECONDS if timeout is None else timeout, as_json=as_json)
     if as_json:
-        terminal.show(_document(checked, sent, with_states=wait), as_json=True)
+        terminal.show_json(_document(checked, sent, with_states=wait))
     raise typer.Exit(terminal.INTERRUPTED if interrupted else _exit_code(sent, waited=wait))
 
 

@@ -97,8 +97,12 @@ def status(
         with new_inventory(terminal.warn), cache.in_use():
             with terminal.exit_codes(failed=terminal.WRONG_USE):
                 result = collect_status(target, stack=stack, stuck_after=stuck_after)
-            document = {**result.document(), "limitedByShell": is_limited}
-            terminal.show(document, *_lines(result, is_limited=is_limited), as_json=as_json, in_place=watch)
+            terminal.show(
+                lambda: {**result.document(), "limitedByShell": is_limited},
+                *_lines(result, is_limited=is_limited),
+                as_json=as_json,
+                in_place=watch,
+            )
         return result.state
 
     state = _watch(refresh) if watch else refresh()

@@ -14,7 +14,7 @@ from claim_check_ops.shell.text import counted
 lazy from claim_check.aws.session import shared
 lazy from claim_check_ops.operations.verify.plan import Plan, plan_for
 
-_COLUMNS: Final = ("of", "sent", "expected", "found", "seconds")
+_CHECK_KEYS: Final = ("of", "sent", "expected", "found", "seconds")
 
 
 _INTERRUPTED: Final = "Interrupted. Unfinished checks are shown as failed. Run the same command again."
@@ -78,9 +78,9 @@ def verify(
 
 def _show(plan: Plan, *, as_json: bool) -> None:
     about = f"claim-check-sqs {version('claim-check-sqs')} at {shared().sqs.meta.endpoint_url}"
-    results = [{name: getattr(check, name) for name in _COLUMNS} for check in plan.checks]
     rows = [
-        (*result.values(), "yes" if check.holds else "NO") for check, result in zip(plan.checks, results, strict=True)
+        (check.of, check.sent, check.expected, check.found, check.seconds, "yes" if check.holds else "NO")
+        for check in plan.checks
     ]
     held = sum(check.holds for check in plan.checks)
     notes = [f"{held} of {counted(len(plan.checks), 'check')} passed ({about})"]
@@ -91,10 +91,10 @@ def _show(plan: Plan, *, as_json: bool) -> None:
     if any(ErrorCode.MISSING_PAYLOAD in check.expected for check in plan.checks):
         notes.append(_ALARMS)
     terminal.show(
-        {
+        lambda: {
             "about": about,
             "succeeded": plan.succeeded,
-            "checks": results,
+            "checks": [{name: getattr(check, name) for name in _CHECK_KEYS} for check in plan.checks],
             "start_failures": start_failures,
             "fixes": plan.fixes,
             "not_tested": plan.not_tested,

@@ -50,7 +50,7 @@ def list_endpoints(
         endpoints = webhooks.list_endpoints(discover().one(Webhooks, target), failing=failing)
     none = "No endpoints are failing." if failing else "There are no endpoints."
     text = _endpoints_table(endpoints) if endpoints else none
-    terminal.show({"endpoints": [endpoint.document() for endpoint in endpoints]}, text, as_json=as_json)
+    terminal.show(lambda: {"endpoints": [endpoint.document() for endpoint in endpoints]}, text, as_json=as_json)
 
 
 def _endpoints_table(endpoints: Sequence[webhooks.EndpointSummary]) -> Table:
@@ -85,7 +85,7 @@ def show(
     # A table would wrap these IDs, and they couldn't be copied or searched for.
     ids = [f"webhook-id for {one.endpoint.endpoint_id}: {one.webhook_id}" for one in deliveries if one.webhook_id]
     notes = ids if any(one.row for one in deliveries) else [_NO_DELIVERY]
-    terminal.show({"deliveries": [one.document() for one in deliveries]}, text, *notes, as_json=as_json)
+    terminal.show(lambda: {"deliveries": [one.document() for one in deliveries]}, text, *notes, as_json=as_json)
 
 
 @app.command()
@@ -121,7 +121,9 @@ def add(
         f"only these event types: {', '.join(endpoint.event_types)}" if endpoint.event_types else "all event types"
     )
     terminal.warn(f"Endpoint {name} now receives {received}")
-    terminal.show({"id": name, "secrets": secrets}, f"id: {name}", f"secret: {' '.join(secrets)}", as_json=as_json)
+    terminal.show(
+        lambda: {"id": name, "secrets": secrets}, f"id: {name}", f"secret: {' '.join(secrets)}", as_json=as_json
+    )
 
 
 @app.command()
@@ -149,5 +151,5 @@ def remove(
         terminal.warn(f"Tenant {tenant} has no endpoint {endpoint_id}. Fix: see `{listing}`")
     else:
         advice = "Nothing was removed. To remove this endpoint, and drop the events that are waiting for it, add --go."
-        terminal.show({}, _endpoints_table([endpoint]), advice, as_json=False)
+        terminal.show_text(_endpoints_table([endpoint]), advice)
     raise typer.Exit(terminal.FAILED)

@@ -63,8 +63,11 @@ def delete_(
         raise typer.BadParameter("select the messages to delete, for example with --reason or --id")
     with opened(target, queue) as dlq:
         deleted = delete(dlq, selection, note, dry_run=dry_run, sees_archive=queue.archive)
-        document = {"dryRun": dry_run, **deleted.document()}
-        terminal.show(document, *_deletion_parts(deleted, dry_run=dry_run), as_json=as_json)
+        terminal.show(
+            lambda: {"dryRun": dry_run, **deleted.document()},
+            *_deletion_parts(deleted, dry_run=dry_run),
+            as_json=as_json,
+        )
         warn_of_unseen(deleted.sample, as_json=as_json)
         if warning := inbox_warning(deleted.deletion):
             terminal.warn(warning)

@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from rich.console import Console
@@ -64,18 +65,21 @@ def export(
         sample, message = find_message(dlq, identity)
         with terminal.progress(Console(stderr=True), f"Exporting {format_size(message.payload_bytes)}"):
             written = export_message(dlq, message, folder)
-        document = {
-            "sqsMessageId": message.id,
-            "tenantId": message.known_tenant,
-            "folder": str(folder),
-            **camel_case(asdict(written)),
-        }
         lines = list(_export_lines(message, written, folder))
         if sample.hidden or sample.at_limit:
             lines.append(views.summary(sample))
         warn_of_unseen(sample, as_json=as_json)
-        terminal.show(document, *lines, as_json=as_json)
+        terminal.show(partial(_document, message, written, folder), *lines, as_json=as_json)
         exit_if_incomplete(sample, failed=written.problem is not None)
+
+
+def _document(message: DeadLetteredMessage, written: Export, folder: Path) -> dict[str, Any]:
+    return {
+        "sqsMessageId": message.id,
+        "tenantId": message.known_tenant,
+        "folder": str(folder),
+        **camel_case(asdict(written)),
+    }
 
 
 def _export_lines(message: DeadLetteredMessage, written: Export, folder: Path) -> Iterator[str]:

@@ -103,7 +103,7 @@ def list_(
         return
     with opened(target, queue) as dlq:
         found = read(dlq)
-        terminal.show(found.document(), *describe(found), as_json=as_json)
+        terminal.show(found.document, *describe(found), as_json=as_json)
         unmatched_ids(dlq.observer, selection, found.seen_ids, is_partial=found.sample.is_partial)
         warn_of_unseen(found.sample, as_json=as_json)
         exit_if_incomplete(found.sample, failed=found.sample.at_limit)
@@ -124,7 +124,7 @@ def _show_consumers(
             parts += [f"Consumer {one.name} has no dead-letter queue: a message that fails blocks its group.", ""]
         else:
             parts += [f"Consumer {one.name}:", *describe(one.listing), ""]
-    terminal.show({"consumers": [one.document() for one in listings]}, *parts[:-1], as_json=as_json)
+    terminal.show(lambda: {"consumers": [one.document() for one in listings]}, *parts[:-1], as_json=as_json)
     found = [one.listing for one in listings if one.listing is not None]
     has_error = any(one.error for one in listings)
     seen_ids = {identity for one in found for identity in one.seen_ids}

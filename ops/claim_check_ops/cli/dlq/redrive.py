@@ -1,9 +1,11 @@
 """The options and output of ``claim-check dlq redrive``, and of ``dlq stop``, which ends a redrive."""
 
 from dataclasses import asdict, replace
-from typing import Annotated, cast
+from functools import partial
+from typing import Annotated, Any, cast
 
 import typer
+lazy from rich.table import Table
 
 from claim_check_ops.cli.dlq.options import DlqUrl, Filters, Queue, QueueOptions, age_option
 from claim_check_ops.cli.targets import ConsumerOrIngestTarget, with_option_groups
@@ -113,7 +115,19 @@ def redrive(
 
 def _show_preview(plan: Plan, preview: Preview, *, as_json: bool) -> None:
     sample = preview.sample
-    document = {
+    tables = [plan_table(preview.steps)] if preview.steps else []
+    summary = views.summary(sample, to_read_all="to preview them too, leave out --limit")
+    role = [str(plan.dlq.role)] if preview.has_claims else []
+    start = how_to_start(preview, plan.options.limit)
+    parts: list[Table | str] = [*tables, summary, *role, *preview.fifo_warnings, start]
+    terminal.show(partial(_preview_document, plan, preview), *parts, as_json=as_json)
+    warn_of_unseen(sample, as_json=as_json)
+    exit_if_incomplete(sample, failed=not preview.succeeded)
+
+
+def _preview_document(plan: Plan, preview: Preview) -> dict[str, Any]:
+    sample = preview.sample
+    return {
         "dryRun": True,
         **plan_document(preview.steps, plan.options.limit),
         "unmatchedIds": preview.unmatched_ids,
@@ -122,13 +136,6 @@ def _show_preview(plan: Plan, preview: Preview, *, as_json: bool) -> None:
         "otherQueues": dict(sample.other_queues),
         "warnings": list(filter(None, [*plan.warnings, plan.dlq.role.warning, *preview.fifo_warnings])),
     }
-    tables = [plan_table(preview.steps)] if preview.steps else []
-    summary = views.summary(sample, to_read_all="to preview them too, leave out --limit")
-    role = [str(plan.dlq.role)] if preview.has_claims else []
-    start = how_to_start(preview, plan.options.limit)
-    terminal.show(document, *tables, summary, *role, *preview.fifo_warnings, start, as_json=as_json)
-    warn_of_unseen(sample, as_json=as_json)
-    exit_if_incomplete(sample, failed=not preview.succeeded)
 
 
 @with_option_groups
@@ -147,4 +154,4 @@ def stop(*, target: ConsumerOrIngestTarget, dlq_url: DlqUrl = None, as_json: AsJ
             terminal.warn("Some redrives may still be running. To stop them, run the same command again.")
             raise
     lines = [f"Stopping {redrive}." for redrive in redrives] or ["No redrive is running."]
-    terminal.show({"stopping": [asdict(redrive) for redrive in redrives]}, *lines, as_json=as_json)
+    terminal.show(lambda: {"stopping": [asdict(redrive) for redrive in redrives]}, *lines, as_json=as_json)

@@ -1,8 +1,9 @@
 """The options and output of ``claim-check dlq replace``."""
 
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
-from typing import Annotated, Final, cast
+from typing import Annotated, Any, Final, cast
 
 import typer
 from rich.console import Console
@@ -124,12 +125,12 @@ def replace_(
     with opened(target, queue) as dlq:
         sample = find_messages(dlq, identity, tenant)
         with Replacement.of(dlq, sample.messages, file, content_type=content_type) as replacement:
-            document = {"dryRun": dry_run, **replacement.document()}
             table = _replacement_table(replacement)
             warnings = [f"WARNING: {text}" for text in replacement.warnings]
             if dry_run:
                 start = "Nothing was changed. To replace the file, add --go."
-                terminal.show(document, table, *map(str, replacement.consequences()), *warnings, start, as_json=as_json)
+                lines = [*map(str, replacement.consequences()), *warnings, start]
+                terminal.show(lambda: {"dryRun": True, **replacement.document()}, table, *lines, as_json=as_json)
                 return
             for warning in warnings:  # before the upload, so that the operator can still interrupt it
                 terminal.warn(warning)
@@ -139,8 +140,7 @@ def replace_(
             except KeyboardInterrupt:
                 terminal.warn("The replacement may be unfinished. To finish it, run the same command again.")
                 raise
-        document |= {"outcome": result.outcome, "error": result.error, "notDeleted": list(result.not_deleted)}
-        terminal.show(document, table, *_result_lines(result), as_json=as_json)
+        terminal.show(partial(_result_document, replacement, result), table, *_result_lines(result), as_json=as_json)
         exit_if_incomplete(sample, failed=not result.succeeded)
 
 
@@ -158,6 +158,16 @@ def _replacement_table(replacement: Replacement) -> Table:
             "already committed": items and counted(items, "item"),
         }
     )
+
+
+def _result_document(replacement: Replacement, result: Result) -> dict[str, Any]:
+    return {
+        "dryRun": False,
+        **replacement.document(),
+        "outcome": result.outcome,
+        "error": result.error,
+        "notDeleted": list(result.not_deleted),
+    }
 
 
 def _result_lines(result: Result) -> Iterator[str]:

@@ -55,7 +55,7 @@ def show(
             parts += ["", *_next_commands(dlq, step), ""]
         if sample.hidden:
             parts.append(views.summary(sample))
-        terminal.show({"messages": [shown.document(reveal=reveal) for shown in found]}, *parts, as_json=as_json)
+        terminal.show(lambda: {"messages": [shown.document(reveal=reveal) for shown in found]}, *parts, as_json=as_json)
         exit_if_incomplete(sample)
 
 

@@ -65,9 +65,9 @@ def test_an_aws_command_keeps_its_values_and_its_profile(build, count, value):
 
 
 PRINTERS = {
-    "result": lambda text: terminal.show({}, text, as_json=False),
-    "wrapped twice": lambda text: terminal.show({}, *terminal.wrapped(text), as_json=False),
-    "table": lambda text: terminal.show({}, terminal.fields({"reason": text}), as_json=False),
+    "result": terminal.show_text,
+    "wrapped twice": lambda text: terminal.show_text(*terminal.wrapped(text)),
+    "table": lambda text: terminal.show_text(terminal.fields({"reason": text})),
     "line": terminal.echo,
     "error": lambda text: terminal.echo(text, err=True),
 }
