@@ -1,9 +1,17 @@
-"""Lets a construct record what it is, so that `rules` can check it at synthesis without the construct knowing how.
+"""Lets a construct record what it is, for the rules and for other constructs, without knowing who reads it.
 
 A record holds what no template shows, such as the queue that a monitor is meant to watch. It's a frozen dataclass that
-is defined beside the construct that writes it, or an internal object that already has those facts as attributes.
+is defined beside the construct that writes it, or an internal object that already has those facts as attributes::
+
+    record(monitor, MonitoredConsumer(...))  # A `Record`, which `rules` checks at synthesis.
+    record(outbox, Staging(...))  # An `AppRecord`, which a subscription looks up:
+    waits = [staging.seconds for staging in recorded(subscription, Staging)]
+
+A copy that `make fork` made has its own classes, so what it shares with the package goes by name instead, through
+`apply_rules` and `shared.shared_facts`. Use those for nothing else.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -11,7 +19,7 @@ from typing import Any, Final
 from aws_cdk import Stack
 from constructs import Construct, IConstruct
 
-from claim_check_cdk.base.shared import cached, shared_list, stage_of
+from claim_check_cdk.base.shared import app_of, cached, shared_list, stage_of
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.validation import refuse_at_synth
 
@@ -24,9 +32,22 @@ packs: Final[list[Pack]] = []
 _records: Final[dict[IConstruct, list[tuple[IConstruct, Record]]]] = {}
 """Each stage's records, with the construct that each was written for."""
 
+_app_records: Final[dict[tuple[IConstruct, type], list[Any]]] = defaultdict(list)
+"""Each app's records of each subclass of `AppRecord`."""
+
 
 class Record:
-    """The base class of everything that is passed to `record`."""
+    """A record that the rules check with the templates of its stage. An equal record counts once.
+
+    It's dropped if the app removes the construct that it was written for, or the record itself if it's a construct.
+    """
+
+
+class AppRecord:
+    """A record that constructs in any stage can look up with `recorded`.
+
+    It's never dropped, because later constructs may have chosen their names by it.
+    """
 
 
 @dataclass(frozen=True)
@@ -56,13 +77,18 @@ class RunsLibrary(Record):
     """Something in the stage runs the library: a function, a container, or a process that reads an output."""
 
 
-def record(scope: IConstruct, fact: Record) -> None:
-    """Have the rules check a record with the templates of the stage of ``scope``. An equal record counts once.
+def record(scope: IConstruct, fact: Record | AppRecord) -> None:
+    """Keep a record for the construct ``scope``."""
+    if isinstance(fact, AppRecord):
+        _app_records[app_of(scope), type(fact)].append(fact)
+    else:
+        _add(scope, UsedStack(Stack.of(scope), scope))
+        _add(scope, fact)
 
-    The record is dropped if the app removes ``scope``, or the record itself if it's a construct.
-    """
-    _add(scope, UsedStack(Stack.of(scope), scope))
-    _add(scope, fact)
+
+def recorded[Kind: AppRecord](scope: IConstruct, kind: type[Kind]) -> list[Kind]:
+    """Return the records of one kind that have been written so far in the app of ``scope``, oldest first."""
+    return list(_app_records[app_of(scope), kind])
 
 
 def apply_rules(kind: str, part: object, *, scope: Any = None, **facts: object) -> None:

@@ -123,12 +123,9 @@ class ResourceFacts[Fact]:
         self._facts.append((resource, fact))
 
     def of(self, resource: IResource) -> list[Fact]:
-        return self._matching(resource, ResourceReference.matches)
-
-    def _matching(self, resource: IResource, match: Callable[[Any, Any], bool]) -> list[Fact]:
         def is_match(other: IResource) -> bool:
             (their_stage, theirs), (stage, own) = self._identity(other), self._identity(resource)
-            return their_stage is stage and match(theirs, own)
+            return their_stage is stage and theirs.matches(own)
 
         return [fact for one, fact in self._facts if one is resource or is_match(one)]
 

@@ -12,7 +12,7 @@ from constructs import Construct
 
 from claim_check.spec.object_keys import TENANT_PLACEHOLDER
 from claim_check_cdk.base.arguments import checks_arguments
-from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.tokens import is_token
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.buckets.bucket_policies import grant_objects
@@ -95,7 +95,7 @@ class ForeignMessages:
         for index, source in enumerate(self.buckets):
             if _is_plain(source):
                 reader = SenderBucket(scope, f"SenderBucket{index}", bucket=source, prefix=self.prefix)
-                Registry.of(scope).foreign_readers.add(source, reader)
+                shared_facts(scope, "foreign readers").add(source, reader)
                 sources.append(reader)
             else:
                 sources.append(cast("ExtendedClientBucket", source))
@@ -246,7 +246,7 @@ class ExtendedClientBucket(RetainedForQueues):
             access_logs_prefix=access_logs_prefix,
         )
         if bucket is not None:
-            Registry.of(self).foreign_readers.add(bucket, self)
+            shared_facts(self, "foreign readers").add(bucket, self)
 
     def grant_put(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant an Extended Client permission to write payloads."""
@@ -283,7 +283,7 @@ class ExtendedClientBucket(RetainedForQueues):
         if self.given_seconds is not None:
             return
         own = common_prefix(self.prefix)
-        for reader in Registry.of(self).foreign_readers.of(self.bucket):
+        for reader in shared_facts(self, "foreign readers").of(self.bucket):
             theirs = common_prefix(reader.prefix)
             if own.startswith(theirs) or theirs.startswith(own):
                 yield from reader.plans()

@@ -1,7 +1,7 @@
 """The event source mapping from a queue to its consumer, and whatever else reads that queue."""
 
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, cast
 
@@ -11,8 +11,7 @@ from aws_cdk.aws_lambda_event_sources import SqsEventSourceProps
 from constructs import Construct
 
 from claim_check_cdk.base.acknowledgements import acknowledge
-from claim_check_cdk.base.records import FinalStep, OwnResource, Record, record
-from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.records import AppRecord, FinalStep, OwnResource, Record, record, recorded
 from claim_check_cdk.base.shared import reference_to
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.validation import Mistakes, is_imported, refuse_at_synth
@@ -104,19 +103,28 @@ class Worker(Record):
     may_share: Callable[[], bool]
 
 
+@dataclass(frozen=True)
+class _FoundMappings(AppRecord):
+    """The app's event source mappings at one synthesis, each after the ARN of its source."""
+
+    mappings: Sequence[tuple[str | None, lambda_.CfnEventSourceMapping]]
+
+
 def find_mappings(templates: Templates) -> None:
     """Search the whole app for event source mappings, once for all calls of `other_mappings`."""
     found = [one for one in templates.stage.node.root.node.find_all() if isinstance(one, lambda_.CfnEventSourceMapping)]
-    Registry.of(templates.stage).mappings = [(one.event_source_arn, one) for one in found]
+    record(templates.stage, _FoundMappings([(one.event_source_arn, one) for one in found]))
 
 
 def other_mappings(reader: Construct, queue: sqs.IQueue) -> list[str]:
     """Describe each enabled event source mapping in the app that competes with ``reader`` for a queue's messages."""
     reference = reference_to(queue)
+    searches = recorded(reader, _FoundMappings)
+    mappings = searches[-1].mappings if searches else ()
     return [
         f"'{other.node.path}' also receives messages from '{queue.node.path}', and each message goes to only one "
         f"consumer. Fix: {_fix_for(other, reader)}."
-        for arn, other in Registry.of(reader).mappings
+        for arn, other in mappings
         if arn == reference.arn
         and reference.matches(replace(reference, stack=other.stack))  # Aws.ACCOUNT_ID can differ between stacks.
         and other.enabled in {None, True}

@@ -23,8 +23,8 @@ from claim_check.spec.tables import OPEN_INDEX
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, HOUR, format_seconds, seconds_or
 from claim_check_cdk.base.findings import report
-from claim_check_cdk.base.records import Record, record
-from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.records import Record, record, recorded
+from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.tokens import differ, known
 from claim_check_cdk.base.validation import Mistakes, describe, is_imported
 from claim_check_cdk.buckets.bucket_policies import grant_objects, grant_read_encryption, refuse_unconditional_writes
@@ -42,7 +42,7 @@ from claim_check_cdk.monitoring.alarm_set import (
     unique_service_name,
 )
 from claim_check_cdk.parts import PipelineInbox, PipelineQueue
-from claim_check_cdk.pipeline.receivers import PayloadHolder
+from claim_check_cdk.pipeline.receivers import PayloadHolder, QueueService
 from claim_check_cdk.policies.grants import grant_key
 from claim_check_cdk.retention_plan import ARCHIVE_ROUNDING_SECONDS, RetentionPlan
 from claim_check_cdk.routes.event_rule import ScheduledFunction
@@ -229,7 +229,8 @@ class DlqMonitor(Construct):
 
     def _service_name(self, queue: sqs.IQueue, consumer_name: str) -> str:
         """Return a name that no other monitor has: that of the queue's pipeline, if it's in the same stack."""
-        of_pipeline = Registry.of(self).queue_services.get(queue.node.path, "")
+        services = {one.queue_path: one.service for one in recorded(self, QueueService)}
+        of_pipeline = services.get(queue.node.path, "")
         prefix = f"{Stack.of(self).stack_name}/"
         name = of_pipeline.removeprefix(prefix) if of_pipeline.startswith(prefix) else consumer_name
         return unique_service_name(self, name, kind="monitor")
@@ -288,7 +289,7 @@ class DlqMonitor(Construct):
         keep = _keep(archive)
         archived_seconds = int(keep.to_seconds()) + ARCHIVE_ROUNDING_SECONDS
         queue.count_archive(Duration.seconds(archived_seconds))
-        Registry.of(self).archives.add(dlq, archived_seconds)  # for other queues that share this DLQ
+        shared_facts(self, "archives").add(dlq, archived_seconds)  # for other queues that share this DLQ
         if isinstance(bucket, s3.Bucket):
             self._expire_archive(bucket, dlq, keep)
         else:

@@ -9,17 +9,18 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct, IConstruct
 
 from claim_check.settings import ProducerSettings
-from claim_check_cdk.base.records import Record
-from claim_check_cdk.base.registry import Registry, is_same_resource
+from claim_check_cdk.base.records import AppRecord, Record
+from claim_check_cdk.base.registry import is_same_resource
+from claim_check_cdk.base.resource_records import ResourceRecord, recorded_about
 from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.pipeline.props import EventProps
 from claim_check_cdk.routes.subscription import Topic
 from claim_check_cdk.stores.exclusive import use_alone
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Receiver:
-    """Facts about a pipeline that reads a queue or subscribes to a topic, for other constructs to compare."""
+@dataclass(frozen=True, kw_only=True)
+class Receiver(ResourceRecord):
+    """A pipeline that reads the queue, or subscribes to the topic, that is its ``resource``."""
 
     path: str
     consumer_name: str
@@ -27,6 +28,14 @@ class Receiver:
     buckets: Sequence[s3.IBucket]
     dead_letter_queue: sqs.IQueue | None
     variables: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class QueueService(AppRecord):
+    """The service name of the pipeline that reads a queue."""
+
+    queue_path: str
+    service: str
 
 
 @dataclass(frozen=True)
@@ -56,7 +65,7 @@ def reserve_payloads_of(
     Subscribers that take ``foreign`` messages from an imported topic are exempt, because its producers use neither of
     their buckets. A rule checks any producer that this app adds.
     """
-    buckets = [bucket, *(receiver.buckets[0] for receiver in Registry.of(pipeline).receivers.of(topic))]
+    buckets = [bucket, *(receiver.buckets[0] for receiver in recorded_about(topic, Receiver))]
 
     def names_of_bucket(*, lookups: bool) -> set[str]:
         return {other.bucket_name for other in buckets if is_same_resource(other, bucket, lookups=lookups)}

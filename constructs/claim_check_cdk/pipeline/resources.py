@@ -7,7 +7,6 @@ from constructs import Construct
 
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.records import record
-from claim_check_cdk.base.registry import Registry
 from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.buckets.existing_bucket import ExistingPayloadBucket
 from claim_check_cdk.buckets.payload_bucket import PayloadBucket
@@ -15,7 +14,7 @@ from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.monitoring.pipeline_alarms import NoAlarms, PipelineAlarms
 from claim_check_cdk.parts import PipelineBucket, PipelineInbox, PipelineQueue
 from claim_check_cdk.pipeline.props import PipelineProps
-from claim_check_cdk.pipeline.receivers import PayloadHolder
+from claim_check_cdk.pipeline.receivers import PayloadHolder, QueueService
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.stores.inbox_table import inbox_for
 
@@ -36,7 +35,7 @@ class Resources:
 def make_resources(consumer: QueueConsumer, props: PipelineProps, service: str, terms: RetentionTerms) -> Resources:
     """Create the bucket, the inbox, and the alarms beside the consumer's queue."""
     pipeline = consumer.scope
-    Registry.of(pipeline).queue_services[consumer.queue.queue.node.path] = service
+    record(pipeline, QueueService(consumer.queue.queue.node.path, service))
     bucket = _make_bucket(pipeline, props)
     if not props["cold_storage"]:
         shared_facts(pipeline, "no cold storage").add(bucket.bucket, pipeline)

@@ -1,10 +1,12 @@
 """Checks that consumers don't take each other's messages, names, or resources."""
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 
-from aws_cdk import Stack
+from aws_cdk import IResource, Stack
 
-from claim_check_cdk.base.registry import Registry, is_known_same_resource, is_same_lookup
+from claim_check_cdk.base.records import AppRecord, record, recorded
+from claim_check_cdk.base.registry import is_known_same_resource, is_same_lookup
 from claim_check_cdk.base.shared import stage_of
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import is_token
@@ -17,6 +19,17 @@ from claim_check_cdk.stores.exclusive import RENAME, SAME_NAME, ConsumerName, De
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
 
+@dataclass(frozen=True)
+class _SynthesizedConsumer(AppRecord):
+    """A consumer whose stage has been synthesized. Reading any other would freeze its lazy names."""
+
+    name: str
+    path: str
+    stack: Stack
+    inbox: IResource
+    queue: IResource
+
+
 @rule(Worker)
 def check_worker_is_only_reader(_: Templates, worker: Worker) -> Iterator[ConstructFinding]:
     if not worker.may_share():
@@ -27,9 +40,9 @@ def check_worker_is_only_reader(_: Templates, worker: Worker) -> Iterator[Constr
 @rule(LookupReservation)
 def check_lookups(_: Templates, reserved: LookupReservation) -> Iterator[ConstructFinding]:
     """Check that no earlier construct has reserved the same resources, through the same exports or SSM parameters."""
-    for other, theirs, their_part in reserved.earlier:
-        if all(map(is_same_lookup, theirs, reserved.resources, strict=True)) and reserved.overlaps(their_part):
-            yield ConstructFinding(reserved.finding_id, reserved.user, str(reserved.conflict_with(other)))
+    for other in reserved.earlier:
+        if all(map(is_same_lookup, other.resources, reserved.resources, strict=True)) and reserved.overlaps(other.part):
+            yield ConstructFinding(reserved.finding_id, reserved.user, str(reserved.conflict_with(other.path)))
 
 
 @rule(DefaultConsumerName)
@@ -59,15 +72,15 @@ def check_name_in_other_stages(_: Templates, consumer: ConsumerName) -> Iterator
         or not consumer.may_consume()
     ):
         return
-    # Reading a stage that hasn't been synthesized yet would freeze its lazy names.
-    synthesized = Registry.of(stack).used[f"synthesized consumer {consumer.name}"]
-    for other, (their_stack, inbox, queue), _part in synthesized:
-        if stage_of(their_stack) is stage_of(stack) or their_stack.stack_name == stack.stack_name:
+    own = _SynthesizedConsumer(consumer.name, consumer.user.node.path, stack, consumer.inbox, consumer.queue)
+    namesakes = [one for one in recorded(stack, _SynthesizedConsumer) if one.name == own.name]
+    for other in namesakes:
+        if stage_of(other.stack) is stage_of(stack) or other.stack.stack_name == stack.stack_name:
             continue  # Two stacks with one name can't be deployed to the same account and Region.
-        if is_known_same_resource(consumer.inbox, inbox) and not is_known_same_resource(consumer.queue, queue):
-            text = f"consumer_name = {consumer.name!r}: '{other}' {SAME_NAME}. Fix: {RENAME}."
+        if is_known_same_resource(own.inbox, other.inbox) and not is_known_same_resource(own.queue, other.queue):
+            text = f"consumer_name = {own.name!r}: '{other.path}' {SAME_NAME}. Fix: {RENAME}."
             yield ConstructFinding("consumer-name", consumer.user, text)
-    synthesized.append((consumer.user.node.path, (stack, consumer.inbox, consumer.queue), None))
+    record(stack, own)
 
 
 @rule(AllowLoop)

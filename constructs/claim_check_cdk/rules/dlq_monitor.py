@@ -6,12 +6,15 @@ from aws_cdk import aws_sqs as sqs
 
 from claim_check.spec.object_keys import ARCHIVE_PREFIX
 from claim_check_cdk.base.durations import format_seconds
-from claim_check_cdk.base.registry import Registry, is_known_same_resource, is_same_resource
+from claim_check_cdk.base.registry import is_known_same_resource, is_same_resource
+from claim_check_cdk.base.resource_records import recorded_about
+from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.templates import Resource, Templates
 from claim_check_cdk.base.tokens import is_token
 from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.parts import PipelineInbox, PipelineQueue
 from claim_check_cdk.pipeline.dlq_monitor import RUNS_IN_MARGIN, ArchiveBucket, ArchivedQueue, MonitoredConsumer
+from claim_check_cdk.pipeline.receivers import Receiver
 from claim_check_cdk.queues.retained_for_queues import retention_of
 from claim_check_cdk.rules.buckets import check_public_access, has_size_filter
 from claim_check_cdk.rules.findings import ConstructFinding, Finding, warns_if_unknown
@@ -28,7 +31,7 @@ def check_consumer(_: Templates, told: MonitoredConsumer) -> Iterator[ConstructF
 
 def _mismatches(queue: PipelineQueue, consumer_name: str, inbox: PipelineInbox | None) -> Iterator[str]:
     """Describe how the monitor's consumer name, DLQ, and inbox differ from those of the queue's consumer."""
-    for receiver in Registry.of(queue.queue).receivers.of(queue.queue):
+    for receiver in recorded_about(queue.queue, Receiver):
         if receiver.consumer_name != consumer_name and not is_token(receiver.consumer_name + consumer_name):
             yield (
                 f"consumer_name is {consumer_name!r}, but '{receiver.path}' reads this queue as "
@@ -42,7 +45,7 @@ def _mismatches(queue: PipelineQueue, consumer_name: str, inbox: PipelineInbox |
                 f"The monitor watches '{watched.node.path}', but '{receiver.path}' sends its dead letters to "
                 f"'{used.node.path}'. Fix: pass queue=pipeline.queue."
             )
-    for consumer in Registry.of(queue.queue).consumers.of(queue.queue):
+    for consumer in shared_facts(queue.queue, "consumers").of(queue.queue):
         its_inbox = getattr(consumer, "inbox", None)
         if inbox and its_inbox and _are_different_inboxes(its_inbox, inbox):
             yield (

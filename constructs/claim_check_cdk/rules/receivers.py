@@ -2,11 +2,12 @@
 
 from collections.abc import Iterator
 
-from claim_check_cdk.base.registry import Registry, is_same_resource
+from claim_check_cdk.base.registry import is_same_resource
+from claim_check_cdk.base.resource_records import recorded_about
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.extensions.webhook_delivery import WebhookPipeline
 from claim_check_cdk.pipeline.publishers import PublishedTypes, TopicSettings
-from claim_check_cdk.pipeline.receivers import has_plain_groups
+from claim_check_cdk.pipeline.receivers import Receiver, has_plain_groups
 from claim_check_cdk.routes.bucket_events import BucketEvents
 from claim_check_cdk.rules.findings import ConstructFinding
 from claim_check_cdk.rules.pack import rule
@@ -14,7 +15,7 @@ from claim_check_cdk.rules.pack import rule
 
 @rule(TopicSettings)
 def check_bucket(_: Templates, given: TopicSettings) -> Iterator[ConstructFinding]:
-    for receiver in Registry.of(given.pipeline).receivers.of(given.topic):
+    for receiver in recorded_about(given.topic, Receiver):
         if not any(is_same_resource(given.bucket, accepted, lookups=True) for accepted in receiver.buckets):
             yield ConstructFinding(
                 "topic-bucket",
@@ -28,7 +29,7 @@ def check_bucket(_: Templates, given: TopicSettings) -> Iterator[ConstructFindin
 @rule(TopicSettings)
 def check_format_on_bus(_: Templates, given: TopicSettings) -> Iterator[ConstructFinding]:
     loses_attributes = given.wire_format.startswith("extended-client") and hasattr(given.topic, "event_bus_arn")
-    if loses_attributes and Registry.of(given.pipeline).receivers.of(given.topic, lookups=True):
+    if loses_attributes and recorded_about(given.topic, Receiver, lookups=True):
         yield ConstructFinding(
             "bus-wire-format",
             given.pipeline,
@@ -43,7 +44,7 @@ def check_message_groups(_: Templates, given: TopicSettings) -> Iterator[Constru
     """Check that an unordered subscriber's producers use the message groups that an ordered subscriber needs."""
     if given.fifo:
         return
-    receivers = Registry.of(given.pipeline).receivers.of(given.topic, lookups=True)
+    receivers = recorded_about(given.topic, Receiver, lookups=True)
     subscribers = {one.path: one.variables for one in receivers}
     for path, variables in subscribers.items():
         if given.pipeline.node.path in subscribers and has_plain_groups(variables):
@@ -57,10 +58,10 @@ def check_message_groups(_: Templates, given: TopicSettings) -> Iterator[Constru
 
 @rule(PublishedTypes)
 def check_types_are_accepted(_: Templates, sent: PublishedTypes) -> Iterator[ConstructFinding]:
-    receivers = Registry.of(sent.publisher).receivers.of(sent.destination, lookups=True)
+    receivers = recorded_about(sent.destination, Receiver, lookups=True)
     if not receivers or not all(receiver.event_types for receiver in receivers):
         return
-    accepted = {name for receiver in receivers for name in receiver.event_types}
+    accepted = {name for receiver in receivers for name in receiver.event_types or ()}
     if rejected := sorted(set(sent.event_types) - accepted):
         yield ConstructFinding(
             "event-types",
@@ -74,7 +75,7 @@ def check_types_are_accepted(_: Templates, sent: PublishedTypes) -> Iterator[Con
 @rule(WebhookPipeline)
 def check_payloads_can_be_linked(_: Templates, webhooks: WebhookPipeline) -> Iterator[ConstructFinding]:
     pipeline = webhooks.pipeline
-    receivers = Registry.of(pipeline).receivers.of(pipeline.queue.queue)
+    receivers = recorded_about(pipeline.queue.queue, Receiver)
     buckets = [bucket for receiver in receivers for bucket in receiver.buckets]
     buckets += [route.bucket for route in pipeline.node.children if isinstance(route, BucketEvents)]
     for bucket in buckets:

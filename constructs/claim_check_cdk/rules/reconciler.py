@@ -12,14 +12,16 @@ from aws_cdk import aws_s3 as s3
 
 from claim_check.spec.object_keys import TENANT_PLACEHOLDER
 from claim_check_cdk.base.findings import Severity
-from claim_check_cdk.base.registry import Registry, env_advice
-from claim_check_cdk.base.shared import source_queue_of
+from claim_check_cdk.base.registry import env_advice
+from claim_check_cdk.base.resource_records import recorded_about, shared_about
+from claim_check_cdk.base.shared import shared_list, source_queue_of, stage_of
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import differ, tokens_in
 from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.buckets.sender_bucket import common_prefix
 from claim_check_cdk.extensions.reconciler import BucketReaders, is_same_queue
 from claim_check_cdk.parts import PipelineQueue
+from claim_check_cdk.pipeline.receivers import Receiver
 from claim_check_cdk.queues.retained_for_queues import PlannedQueue, queues_retained_by
 from claim_check_cdk.routes.subscription import Subscription
 from claim_check_cdk.rules.findings import ConstructFinding
@@ -69,14 +71,15 @@ def _never_deleted(readers: BucketReaders) -> Iterator[str]:
 
 def _queues(readers: BucketReaders) -> list[PlannedQueue]:
     """Return the queues and subscriptions for which the bucket keeps payloads."""
-    wrappers = Registry.of(readers.bucket.bucket).wrappers.of(readers.bucket.bucket, lookups=True)
+    wrappers = shared_about(readers.bucket.bucket, "wrappers", lookups=True)
     return [queue for keeper in (readers.bucket, *wrappers) for queue in queues_retained_by(keeper)]
 
 
 def _looked_up_queues(readers: BucketReaders, templates: Templates) -> Iterator[PlannedQueue]:
     """Yield the queues of buckets that could be this one, although only a deployment knows a name."""
     bucket = readers.bucket.bucket
-    for wrapper in Registry.of(bucket).wrappers.in_stage_of(bucket):
+    in_stage = [wrapper for other, wrapper in shared_list(bucket, "wrappers") if stage_of(other) is stage_of(bucket)]
+    for wrapper in in_stage:
         if hasattr(wrapper, "bucket") and _may_be_same_bucket(templates, bucket, wrapper.bucket):
             yield from queues_retained_by(wrapper)
 
@@ -84,7 +87,7 @@ def _looked_up_queues(readers: BucketReaders, templates: Templates) -> Iterator[
 def _env_advice(readers: BucketReaders, queue: PlannedQueue) -> str:
     """Return the advice about accounts, if only a lookup of an export or SSM parameter links the queue's bucket."""
     bucket = readers.bucket.bucket
-    keepers = (readers.bucket, *Registry.of(bucket).foreign_readers.of(bucket))
+    keepers = (readers.bucket, *shared_about(bucket, "foreign readers"))
     return "" if any(queue in queues_retained_by(keeper) for keeper in keepers) else env_advice(bucket.stack)
 
 
@@ -93,7 +96,7 @@ def _forgotten_foreign_queues(readers: BucketReaders) -> Iterator[PlannedQueue]:
     bucket = readers.bucket.bucket
     names = {reader.name for reader in readers.listed if reader.queue is None}
     covered = [*(reader.queue for reader in readers.listed), *_queues(readers)]
-    for foreign in Registry.of(bucket).foreign_readers.of(bucket, lookups=True):
+    for foreign in shared_about(bucket, "foreign readers", lookups=True):
         for queue in queues_retained_by(foreign) if _overlaps(readers, foreign.prefix) else ():
             is_covered = isinstance(queue, Subscription) or any(is_same_queue(queue, one) for one in covered)
             if _consumer_name_of(queue) not in names and not is_covered:
@@ -133,7 +136,7 @@ def _forgotten_queues(readers: BucketReaders, queues: Sequence[PlannedQueue]) ->
 
 def _consumer_name_of(queue: PlannedQueue) -> str | None:
     source = source_queue_of(queue)
-    receivers = Registry.of(source).receivers.of(source) if source else []
+    receivers = recorded_about(source, Receiver) if source else []
     return receivers[0].consumer_name if receivers else None
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations  # or `checks_arguments` would resolve the la
 
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import product
 from typing import Any, Final
 from urllib.parse import quote
@@ -20,8 +21,7 @@ lazy from aws_cdk import aws_secretsmanager as secretsmanager
 from claim_check_cdk.base.acknowledgements import default_policy
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.findings import Severity, report
-from claim_check_cdk.base.records import record
-from claim_check_cdk.base.registry import Registry
+from claim_check_cdk.base.records import AppRecord, record, recorded
 from claim_check_cdk.base.shared import stage_of
 from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, Mistakes, describe
@@ -39,6 +39,32 @@ Server = Any
 """An RDS cluster, instance, or proxy, an Aurora DSQL cluster, or a secret."""
 
 _PORT: Final = 5432
+
+
+@dataclass(frozen=True)
+class _Connections(AppRecord):
+    """The most connections that the construct at ``path`` opens to a database's address."""
+
+    address: str
+    path: str
+    count: int
+
+
+@dataclass(frozen=True)
+class _SpareConnections(AppRecord):
+    """The connections that a consumer can add to its `_Connections`, to deal with deadlocks."""
+
+    address: str
+    count: int
+
+
+@dataclass(frozen=True)
+class _StartOrder(AppRecord):
+    """Constructs that connect to a database, and migrations that all such constructs must wait for."""
+
+    identity: str
+    users: Sequence[IConstruct]
+    migrations: Sequence[IConstruct]
 
 
 @checks_arguments()
@@ -192,7 +218,7 @@ class PostgresStore:
 
         A process needs one to hold its turn, and one to ask about lock waits. Only threads do both at once.
         """
-        Registry.of(user).spare_connections[self._address] += processes * (1 if records == 1 else 2)
+        record(user, _SpareConnections(self._address, processes * (1 if records == 1 else 2)))
         self.reserve(user, processes * records)
 
     def reserve(self, user: Construct, connections: int) -> None:
@@ -201,15 +227,15 @@ class PostgresStore:
         Raises:
             InvalidSettingsError: Together, the constructs could open more connections than the database allows.
         """
-        reserved = Registry.of(user).connections[self._address]
-        reserved.append((user.node.path, connections))
-        total = sum(int(count) for _, count in reserved)
+        record(user, _Connections(self._address, user.node.path, connections))
+        reserved = [one for one in recorded(user, _Connections) if one.address == self._address]
+        total = sum(int(one.count) for one in reserved)
         limit = self._max_connections or _MAX_CONNECTIONS
         has_no_limit = self._max_connections is None and (self._is_replaced or _is_dsql(self._database))
-        for_turns = Registry.of(user).spare_connections[self._address]
+        for_turns = sum(one.count for one in recorded(user, _SpareConnections) if one.address == self._address)
         if has_no_limit or total + for_turns <= limit:
             return
-        summed = f"{total} connections ({' + '.join(f'{count:.15g} {path}' for path, count in reserved)})"
+        summed = f"{total} connections ({' + '.join(f'{one.count:.15g} {one.path}' for one in reserved)})"
         fix = "lower max_concurrency or a worker's max_tasks (on threads, each is multiplied by concurrent_records)"
         is_proxy = _is_proxy(self._database)
         if total <= limit:
@@ -327,12 +353,11 @@ class PostgresStore:
 
     def _order(self, *, users: Sequence[IConstruct] = (), migrations: Sequence[IConstruct] = ()) -> None:
         """Add to the constructs that connect to this database, and to its migrations, which those must wait for."""
-        used = Registry.of(self._database).used
-        all_users = used[f"user of database {self.identity}"]
-        all_migrations = used[f"migration of database {self.identity}"]
-        all_users += [(user.node.path, user, None) for user in users]
-        all_migrations += [(migration.node.path, migration, None) for migration in migrations]
-        for (_, user, _), (_, migration, _) in product(all_users, all_migrations):
+        record(self._database, _StartOrder(self.identity, users, migrations))
+        orders = [one for one in recorded(self._database, _StartOrder) if one.identity == self.identity]
+        all_users = [user for order in orders for user in order.users]
+        all_migrations = [migration for order in orders for migration in order.migrations]
+        for user, migration in product(all_users, all_migrations):
             if stage_of(user) is stage_of(migration):  # The CDK allows no dependency between stages.
                 user.node.add_dependency(migration)
 
