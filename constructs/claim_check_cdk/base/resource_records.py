@@ -6,7 +6,7 @@ from typing import Any
 from aws_cdk import IResource
 
 from claim_check_cdk.base.records import AppRecord, recorded
-from claim_check_cdk.base.registry import is_same_lookup
+from claim_check_cdk.base.same_resource import is_same_lookup
 from claim_check_cdk.base.shared import ResourceReference, cached, reference_to, shared_list, stage_of
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from aws_cdk import IResource, Stack
 
 from claim_check_cdk.base.records import AppRecord, record, recorded
-from claim_check_cdk.base.registry import is_known_same_resource, is_same_lookup
+from claim_check_cdk.base.same_resource import is_known_same_resource, is_same_lookup
 from claim_check_cdk.base.shared import stage_of
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import is_token

@@ -6,7 +6,7 @@ from functools import lru_cache
 from itertools import product
 from typing import Final, NamedTuple
 
-from claim_check_cdk.base.registry import app_wide_spelling
+from claim_check_cdk.base.same_resource import app_wide_spelling
 from claim_check_cdk.base.templates import PLACEHOLDER, REFERENCE, Resource, Template, placeholder_of
 
 _NAMED_AFTER_SLASH: Final = ("AWS::DynamoDB::GlobalTable", "AWS::DynamoDB::Table", "AWS::IAM::Role")

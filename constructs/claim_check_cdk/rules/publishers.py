@@ -14,7 +14,7 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct, IConstruct
 
 from claim_check.spec.wire_format import EVENT_SOURCE
-from claim_check_cdk.base.registry import env_advice, is_same_resource
+from claim_check_cdk.base.same_resource import env_advice, is_same_resource
 from claim_check_cdk.base.templates import PLACEHOLDER, Resource, Templates, UnknownValueError, parse_json
 from claim_check_cdk.pipeline.publishers import QueuePublisher, TopicGrant, TopicPublisher
 from claim_check_cdk.policies.statements import principals_of

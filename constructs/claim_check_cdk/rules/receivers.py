@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from claim_check_cdk.base.registry import is_same_resource
 from claim_check_cdk.base.resource_records import recorded_about
+from claim_check_cdk.base.same_resource import is_same_resource
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.extensions.webhook_delivery import WebhookPipeline
 from claim_check_cdk.pipeline.publishers import PublishedTypes, TopicSettings

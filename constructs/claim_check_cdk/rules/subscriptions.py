@@ -18,7 +18,7 @@ from claim_check.spec.wire_format import (
     ENVELOPE_VERSION,
     FOR_ALL_ENDPOINTS,
 )
-from claim_check_cdk.base.registry import is_known_same_resource
+from claim_check_cdk.base.same_resource import is_known_same_resource
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.buckets.bucket_policies import sorted_names
 from claim_check_cdk.pipeline.receivers import Subscriber

@@ -11,7 +11,7 @@ from aws_cdk import aws_ssm as ssm
 from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckPipeline, ForeignMessages, Reconciler
-from claim_check_cdk.base.registry import is_known_same_resource, is_same_resource
+from claim_check_cdk.base.same_resource import is_known_same_resource, is_same_resource
 from claim_check_cdk.base.tokens import at_synth
 from tests.support.templates import (
     accept,
