@@ -18,7 +18,7 @@ from claim_check import Event
 from claim_check.testing import run_batch
 from claim_check.worker import loop as worker
 from claim_check.worker import queue
-from claim_check_cdk.consumers import fargate_worker
+from claim_check_cdk.consumers import fargate_worker, worker_storage
 from claim_check_ops.cli import app
 from docs.examples.worker import child_process
 from tests.support.examples import load
@@ -122,7 +122,7 @@ def test_the_handler_runs_in_a_worker(capsys, handle):
 @pytest.mark.parametrize(
     "text",
     [
-        f"minus {fargate_worker.IMAGE_GIB} GiB for the image",
+        f"minus {worker_storage.IMAGE_GIB} GiB for the image",
         f"for {fargate_worker.IDLE_MINUTES} minutes",
     ],
 )

@@ -1,6 +1,7 @@
 """Checks and configures a Lambda function that consumes or publishes a pipeline's events, whoever created it."""
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Final, Literal
 
 import jsii
@@ -10,14 +11,12 @@ from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct, IConstruct
 
-from claim_check.settings import memory_for_payloads
-from claim_check.spec.limits import MIB
-from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.records import Record, record
 from claim_check_cdk.base.tokens import known, known_seconds
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.functions.function_options import LAMBDA_DEFAULT_SECONDS
+from claim_check_cdk.functions.sizing import ConsumerSize
 from claim_check_cdk.functions.versions import renew_version_on_replacement
 from claim_check_cdk.policies.statements import covers, listed
 from claim_check_cdk.stores.exclusive import use_alone
@@ -27,6 +26,17 @@ ALLOW: Final = "Allow"
 
 _PRIORITY: Final = AspectPriority.READONLY - 1
 """The aspect's priority. It runs after aspects that may grant permissions, and before read-only aspects."""
+
+
+@dataclass(frozen=True)
+class OwnFunctionSize(Record):
+    """The size of a function that the app has passed to a pipeline, and the size that the pipeline has ``assumed``."""
+
+    consumer: QueueConsumer
+    assumed: ConsumerSize
+    function: lambda_.IFunction
+    memory_mib: float
+    temp_mib: float
 
 
 def check_function(
@@ -58,27 +68,9 @@ def check_function(
         limit = f"must have the pipeline's timeout of {expected} s, which determines the queue's visibility timeout"
         fix = "change the function, or pass timeout to the pipeline"
         mistakes.add("function", f"timeout {seconds:.15g} s", limit, fix)
-    _note_unused_size(consumer, cfn_function, path)
-
-
-def _note_unused_size(consumer: QueueConsumer, cfn_function: lambda_.CfnFunction, path: str) -> None:
-    """Add a note if a function has more memory or storage than the pipeline assumes by default."""
-    size = consumer.size
-    memory = known(cfn_function.memory_size) or 0
-    temp = known(getattr(cfn_function.ephemeral_storage, "size", None)) or 0
-    arguments = []
-    if consumer.props.get("memory_size_mib") is None and memory > size.memory_mib:
-        arguments.append(f"memory_size_mib={memory:.15g}")
-    if consumer.props.get("ephemeral_storage") is None and temp > size.temp_mib:
-        arguments.append(f"ephemeral_storage=Size.mebibytes({temp:.15g})")
-    if arguments:
-        report(
-            consumer.scope,
-            "unused-memory",
-            f"Payloads can use only {memory_for_payloads(size.memory_mib) // MIB} MiB of memory and {size.temp_mib} "
-            f"MiB of temporary storage, although {path} is larger. To let them use the rest, pass "
-            f"{' and '.join(arguments)} to the pipeline too.",
-        )
+    memory_mib = known(cfn_function.memory_size) or 0
+    temp_mib = known(getattr(cfn_function.ephemeral_storage, "size", None)) or 0
+    record(consumer.scope, OwnFunctionSize(consumer, consumer.size, function, memory_mib, temp_mib))
 
 
 def reserve_function(pipeline: Construct, function: lambda_.IFunction, *, fix: str) -> None:
@@ -94,6 +86,15 @@ def reserve_function(pipeline: Construct, function: lambda_.IFunction, *, fix: s
     )
 
 
+@dataclass(frozen=True)
+class ImportedFunction(Record):
+    """An imported function, whose environment ``owner`` can't set."""
+
+    owner: Construct
+    function: lambda_.IFunction
+    kind: Literal["consumer", "producer"]
+
+
 def set_environment(
     scope: Construct,
     function: lambda_.IFunction,
@@ -106,14 +107,8 @@ def set_environment(
         for name, value in variables.items():
             function.add_environment(name, value)
         renew_version_on_replacement(function)
-        return
-    work = "process" if kind == "consumer" else "publish"
-    report(
-        scope,
-        f"{kind}-environment",
-        f"This app can't set the environment of '{function.node.path}'. Where that function is defined, set the "
-        f"variables that {kind}_environment() returns, or it won't {work} any messages.",
-    )
+    else:
+        record(scope, ImportedFunction(scope, function, kind))
 
 
 def allow_loop_if_granted(function: lambda_.IFunction, queue: sqs.IQueue) -> None:

@@ -22,12 +22,12 @@ from claim_check.spec.limits import (
     WORKER_VISIBILITY_SECONDS,
 )
 from claim_check_cdk.base.acknowledgements import acknowledge
-from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.records import FinalStep, apply_rules, record
 from claim_check_cdk.base.tokens import is_token, known_bytes, known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.consumers.event_source import Worker, find_mappings
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer, check_handler_name
+from claim_check_cdk.consumers.worker_storage import DEFAULT_STORAGE_GIB, IMAGE_GIB, MAX_STORAGE_GIB, WorkerStorage
 from claim_check_cdk.functions.claim_check_function import is_for_emulator, make_log_group
 from claim_check_cdk.functions.sizing import ConsumerSize, fix_for_size, ways_to_need_less
 from claim_check_cdk.monitoring.alarm_set import MESSAGES_VISIBLE, PERIOD_SECONDS, queue_metrics
@@ -56,12 +56,6 @@ _OF_EVENT_SOURCE: Final[Mapping[str, object]] = {
     "event_source_options": {},
 }
 """The options that only Lambda uses, each with a value that suits a worker too."""
-
-DEFAULT_STORAGE_GIB: Final = 20
-MAX_STORAGE_GIB: Final = 200
-
-IMAGE_GIB: Final = 4
-"""The storage reserved for the container image, which Fargate keeps both compressed and unpacked."""
 
 IDLE_MINUTES: Final = 5
 
@@ -259,18 +253,8 @@ class FargateWorker:
             self._cfn_task.ephemeral_storage = ecs.CfnTaskDefinition.EphemeralStorageProperty(
                 size_in_gib=self._storage_gib
             )
-        if self._file_bytes > self.size.temp_mib * MIB:
-            fix = f"set the task definition's ephemeral_storage_gib to {IMAGE_GIB} GiB more than max_payload"
-            if self._temp_bytes:
-                fix = "raise the pipeline's ephemeral_storage to max_payload"
-            report(
-                self._consumer.scope,
-                "worker-storage",
-                f"The worker has {self.size.temp_mib * MIB / GIB:.15g} GiB for temporary files. A larger payload is "
-                f"dead-lettered unless the handler reads it in one pass, outside a SQL transaction. Fix: {fix}, "
-                f"within Fargate's {MAX_STORAGE_GIB} GiB. You can also lower max_payload, which rejects all larger "
-                "payloads, including queued ones.",
-            )
+        pipeline = self._consumer.scope
+        record(pipeline, WorkerStorage(pipeline, self.size.temp_mib, self._file_bytes, is_given=bool(self._temp_bytes)))
 
 
 def _with_image_gib(temp_bytes: int) -> int:

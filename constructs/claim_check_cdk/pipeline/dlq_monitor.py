@@ -22,7 +22,6 @@ from claim_check.spec.object_keys import ARCHIVE_PREFIX, ARCHIVE_PREFIXES
 from claim_check.spec.tables import OPEN_INDEX
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, HOUR, format_seconds, seconds_or
-from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.records import Record, record, recorded
 from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.tokens import differ, known
@@ -293,14 +292,7 @@ class DlqMonitor(Construct):
         if isinstance(bucket, s3.Bucket):
             self._expire_archive(bucket, dlq, keep)
         else:
-            report(
-                self,
-                "archive-lifecycle",
-                f"bucket '{bucket.node.path}' is imported, so this app can't change its lifecycle rules. It must "
-                f"expire {' and '.join(ARCHIVE_PREFIXES)} after {format_seconds(int(keep.to_seconds()))}, as the "
-                "retention plan assumes. Such a rule deletes everything under its prefix, so if other data is there, "
-                f"add the DLQ's name to each prefix, as in {ARCHIVE_PREFIX}NAME/.",
-            )
+            record(self, ImportedArchiveBucket(self, bucket, keep))
         return bucket
 
     def _expire_archive(self, bucket: s3.Bucket, dlq: sqs.IQueue, keep: Duration) -> None:
@@ -351,6 +343,15 @@ class ArchivedQueue(Record):
     queue: PipelineQueue
     dlq: sqs.IQueue
     times: MonitorTimes
+
+
+@dataclass(frozen=True)
+class ImportedArchiveBucket(Record):
+    """An imported bucket in which a monitor archives dead letters, for the time ``keep``."""
+
+    monitor: Construct
+    bucket: s3.IBucket
+    keep: Duration
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ from claim_check_cdk.base.validation import refuse_at_synth, run_at_synth, top_l
 from claim_check_cdk.routes.event_bridge_setting import turn_on_event_bridge
 from claim_check_cdk.routes.event_rule import undelivered_queue
 from claim_check_cdk.routes.key_filters import KeyFilter
-from claim_check_cdk.routes.notifications import check_access_logs, in_other_account, source_bucket, warn_of_other_bus
+from claim_check_cdk.routes.notifications import BusWatcher, check_access_logs, in_other_account, source_bucket
 from claim_check_cdk.routes.object_rules import ObjectRules
 
 _CREATED: Final = ("Object Created",)
@@ -46,7 +46,7 @@ class BucketEvents(Construct, Record):
             dead_letter_queue=self.undelivered,
             detail_types=_CREATED,
         )
-        warn_of_other_bus(self, bucket, _CREATED, until="files are loaded only by `claim-check catch-up`")
+        record(self, BusWatcher(self, bucket, _CREATED, until="files are loaded only by `claim-check catch-up`"))
         if not in_other_account(self, bucket):
             turn_on_event_bridge(bucket)
             record(bucket, self)

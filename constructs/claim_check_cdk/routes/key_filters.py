@@ -1,6 +1,5 @@
 """Key filters, which select the objects to ingest, and their translation for S3, EventBridge, and IAM."""
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import combinations
@@ -10,7 +9,7 @@ from urllib.parse import quote_plus
 from constructs import Construct
 
 from claim_check_cdk.base.arguments import checks_arguments
-from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.records import Record
 from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import Mistakes
 
@@ -23,17 +22,6 @@ _MAX_COMPLEXITY: Final = 9
 AWS's event-ruler library defines complexity as the number of partial wildcard matches that one key can have at a time.
 AWS doesn't publish when EventBridge reports "Rule is too complex". It's known to accept 9 and to reject 11.
 """
-
-_PRINTED_LIST: Final = r"""^[\[({]['"]"""
-_LOOKS_LIKE_LIST: Final = {
-    "prefix": re.compile(rf"{_PRINTED_LIST}|/\s*[,;|]"),  # in/,out/
-    "suffix": re.compile(
-        rf"{_PRINTED_LIST}"
-        r"|[,;|]\s*\.?[A-Za-z]\w+[\])}]?$"  # csv,tsv and .{csv,tsv}
-        r"|\.[A-Za-z]\w*(\s*[,;|].*|\s+)\.\w"  # _a.csv,_b.csv and .csv .tsv
-    ),
-}
-"""What several prefixes or suffixes in one string look like. A real key can look like this too."""
 
 
 @checks_arguments()
@@ -166,25 +154,13 @@ def check_literal(mistakes: Mistakes, argument: str, text: str) -> None:
     )
 
 
-def check_not_lists(scope: Construct, keys: KeyFilter, *, one_for_each: str) -> None:
-    """Report a prefix that is a URL, or a prefix or suffix that looks like several, and so needs ``one_for_each``."""
-    if keys.prefix.startswith("s3://"):
-        report(
-            scope,
-            "key-filter",
-            f"prefix = {keys.prefix!r} is a URL, but only a key that starts with this whole string matches. Fix: leave "
-            "out s3://BUCKET/, or acknowledge this finding if your keys are named like that.",
-        )
-    for argument, pattern in _LOOKS_LIKE_LIST.items():
-        text = getattr(keys, argument)
-        if pattern.search(text):
-            report(
-                scope,
-                "key-filter",
-                f"{argument} = {text!r} looks like a list, but only a key that has this whole string as its {argument} "
-                f"matches. Fix: use one {one_for_each} for each {argument}, or acknowledge this finding if your keys "
-                "are named like that.",
-            )
+@dataclass(frozen=True)
+class GivenKeys(Record):
+    """A filter that the app has passed to ``owner``, which takes one ``one_for_each`` for each prefix or suffix."""
+
+    owner: Construct
+    keys: KeyFilter
+    one_for_each: str
 
 
 def check_filters(mistakes: Mistakes, filters: Sequence[KeyFilter]) -> None:

@@ -8,8 +8,9 @@ from aws_cdk import Stack
 from aws_cdk import aws_s3 as s3
 
 from claim_check.spec.limits import KIB, S3_NOTIFICATIONS_PER_BUCKET
+from claim_check_cdk.base.findings import Severity
 from claim_check_cdk.base.templates import Resource, Templates
-from claim_check_cdk.base.tokens import differ
+from claim_check_cdk.base.tokens import differ, with_placeholders
 from claim_check_cdk.routes.bucket_events import BucketEvents
 from claim_check_cdk.routes.event_bridge_setting import (
     CUSTOM_RESOURCE,
@@ -20,12 +21,14 @@ from claim_check_cdk.routes.event_bridge_setting import (
     setting_of,
 )
 from claim_check_cdk.routes.notifications import (
+    BusWatcher,
     IngestNotifications,
     IngestQueue,
     IngestSource,
     IngestVersions,
     check_access_logs,
     has_cdk_notifications,
+    in_other_account,
     notifies_ingest,
 )
 from claim_check_cdk.rules.findings import ConstructFinding, Finding, warns_if_unknown
@@ -251,3 +254,27 @@ def _created_bucket(templates: Templates, imported: s3.IBucket) -> Resource | No
             if not differ(here.account, there.account) and not differ(here.region, there.region):
                 return bucket
     return None
+
+
+@rule(BusWatcher)
+def check_bus_is_the_buckets(_: Templates, watching: BusWatcher) -> Iterator[ConstructFinding]:
+    """Warn if the rules are on another bus than the default one of the bucket's account and Region, which S3 uses."""
+    bucket = watching.bucket
+    stack = Stack.of(watching.watcher)
+    if in_other_account(watching.watcher, bucket):
+        place = "belongs to another account"
+        bus = f"of account {stack.account} in {with_placeholders(stack.region)}, whose policy must allow that"
+    elif differ(bucket.env.region, stack.region):
+        place = "is in another Region"
+        bus = f"in {stack.region}"
+    else:
+        return
+    turn_on = "" if watching.is_turned_on else "turn on EventBridge for it and "
+    events = ", ".join(map(repr, watching.detail_types))
+    yield ConstructFinding(
+        "bucket-events",
+        watching.watcher,
+        f"'{bucket.node.path}' {place}. Its owner must {turn_on}forward its {events} events to the default event bus "
+        f"{bus}. Until then, {watching.until}.",
+        Severity.WARNING,  # This app can't see whether they do.
+    )

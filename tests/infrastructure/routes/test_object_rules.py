@@ -10,7 +10,8 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, InvalidSettingsError, KeyFilter, MessageQueue, S3Ingest
-from claim_check_cdk.routes.key_filters import check_not_lists
+from claim_check_cdk.routes.key_filters import GivenKeys
+from claim_check_cdk.rules.key_filters import check_not_list
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
@@ -263,9 +264,8 @@ def load_from(stack, *selections):
 
 
 def warns(**keys):
-    stack = cdk.Stack()
-    check_not_lists(stack, KeyFilter(**keys), one_for_each="KeyFilter")
-    return any("looks like a list" in str(entry.data) for entry in stack.node.metadata)
+    given = GivenKeys(cdk.Stack(), KeyFilter(**keys), one_for_each="KeyFilter")
+    return any("looks like a list" in finding.text for finding in check_not_list(None, given))
 
 
 def test_an_empty_list_of_filters_is_rejected_with_a_fix():
