@@ -9,10 +9,11 @@ from claim_check.spec.tables import OPEN_INDEX, PARTITION_KEY, TTL
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import format_seconds
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.records import apply_rules
 from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.tokens import known_seconds, lazy_number
-from claim_check_cdk.base.validation import Mistakes, describe, is_imported
+from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.buckets.bucket_policies import (
     check_names,
     empty_if_destroyed,

@@ -163,6 +163,12 @@ def stage_of(construct: IConstruct) -> IConstruct:
     return stage if stage and stage.node.path else app_of(construct)
 
 
+def top_level_stack(construct: IConstruct) -> Stack:
+    """Return a construct's stack or, if that is nested, the stack that deploys it."""
+    stack = Stack.of(construct)
+    return top_level_stack(stack.nested_stack_parent) if stack.nested_stack_parent else stack
+
+
 def shared_list(construct: IConstruct, name: str) -> list[Any]:
     """Return a list that all constructs in an app share, whether they're from the package or from `make fork`.
 

@@ -11,9 +11,10 @@ from constructs import Construct, IConstruct
 
 from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
 from claim_check_cdk.base.acknowledgements import acknowledge_objects
+from claim_check_cdk.base.enums import without_enum
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.records import apply_rules
-from claim_check_cdk.base.validation import Mistakes, without_enum
+from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.policies.grants import can_name, needs_resource_policy, warn_of_unnamed_role, with_key
 
 _EMPTIER_ID: Final = "AutoDeleteObjectsCustomResource"

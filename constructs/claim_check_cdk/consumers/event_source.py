@@ -11,10 +11,11 @@ from aws_cdk.aws_lambda_event_sources import SqsEventSourceProps
 from constructs import Construct
 
 from claim_check_cdk.base.acknowledgements import acknowledge
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.records import AppRecord, FinalStep, OwnResource, Record, record, recorded
 from claim_check_cdk.base.shared import reference_to
 from claim_check_cdk.base.templates import Templates
-from claim_check_cdk.base.validation import Mistakes, is_imported, refuse_at_synth
+from claim_check_cdk.base.validation import Mistakes, refuse_at_synth
 from claim_check_cdk.routes.route_order import deploy_before_routes
 
 _OWN_OPTIONS: Final = {

@@ -25,9 +25,10 @@ from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, TTL
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import HOUR, format_seconds
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.records import OwnResource, Record, record
 from claim_check_cdk.base.tokens import known_seconds
-from claim_check_cdk.base.validation import Mistakes, describe, is_imported
+from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.consumers.consumer_function import set_environment
 from claim_check_cdk.consumers.props import HandlerProps
 from claim_check_cdk.functions.claim_check_function import reject_own_options

@@ -22,10 +22,11 @@ from claim_check.spec.object_keys import ARCHIVE_PREFIX, ARCHIVE_PREFIXES
 from claim_check.spec.tables import OPEN_INDEX
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.durations import DAY, HOUR, format_seconds, seconds_or
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.records import Record, record, recorded
 from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.tokens import differ, known
-from claim_check_cdk.base.validation import Mistakes, describe, is_imported
+from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.buckets.bucket_policies import grant_objects, grant_read_encryption, refuse_unconditional_writes
 from claim_check_cdk.buckets.buckets import make_bucket
 from claim_check_cdk.consumers.props import archive_days

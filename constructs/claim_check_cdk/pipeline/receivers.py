@@ -9,10 +9,10 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct, IConstruct
 
 from claim_check.settings import ProducerSettings
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.records import AppRecord, Record
 from claim_check_cdk.base.resource_records import ResourceRecord, recorded_about
 from claim_check_cdk.base.same_resource import is_same_resource
-from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.pipeline.props import EventProps
 from claim_check_cdk.routes.subscription import Topic
 from claim_check_cdk.stores.exclusive import use_alone

@@ -11,9 +11,9 @@ from constructs import Dependable
 
 from claim_check_cdk.base.acknowledgements import acknowledge_arn, owner_of_policies
 from claim_check_cdk.base.findings import report
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.records import apply_rules
 from claim_check_cdk.base.tokens import known, with_placeholders
-from claim_check_cdk.base.validation import is_imported
 
 AWS_MANAGED_KEYS: Final = "alias/aws/"
 """The alias prefix of AWS managed keys. Their policies can't be changed, and don't allow other services."""

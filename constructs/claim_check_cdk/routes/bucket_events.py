@@ -11,7 +11,8 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
 from claim_check_cdk.base.records import Record, record
-from claim_check_cdk.base.validation import refuse_at_synth, run_at_synth, top_level_stack
+from claim_check_cdk.base.shared import top_level_stack
+from claim_check_cdk.base.validation import refuse_at_synth, run_at_synth
 from claim_check_cdk.routes.event_bridge_setting import turn_on_event_bridge
 from claim_check_cdk.routes.event_rule import undelivered_queue
 from claim_check_cdk.routes.key_filters import KeyFilter

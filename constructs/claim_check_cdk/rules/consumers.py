@@ -5,12 +5,12 @@ from dataclasses import dataclass
 
 from aws_cdk import IResource, Stack
 
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.records import AppRecord, record, recorded
 from claim_check_cdk.base.same_resource import is_known_same_resource, is_same_lookup
 from claim_check_cdk.base.shared import stage_of
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import is_token
-from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.consumers.consumer_function import ALLOW, AllowLoop
 from claim_check_cdk.consumers.event_source import Worker, other_mappings
 from claim_check_cdk.rules.findings import ConstructFinding, Finding

@@ -6,12 +6,12 @@ from aws_cdk import aws_sqs as sqs
 
 from claim_check.spec.object_keys import ARCHIVE_PREFIX
 from claim_check_cdk.base.durations import format_seconds
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.resource_records import recorded_about
 from claim_check_cdk.base.same_resource import is_known_same_resource, is_same_resource
 from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.templates import Resource, Templates
 from claim_check_cdk.base.tokens import is_token
-from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.parts import PipelineInbox, PipelineQueue
 from claim_check_cdk.pipeline.dlq_monitor import RUNS_IN_MARGIN, ArchiveBucket, ArchivedQueue, MonitoredConsumer
 from claim_check_cdk.pipeline.receivers import Receiver

@@ -6,9 +6,10 @@ from collections.abc import Iterator
 from aws_cdk import Token
 
 from claim_check.spec.limits import EVENTBRIDGE_MAX_WILDCARD_RULES, EVENTBRIDGE_PATTERN_CHARACTERS
+from claim_check_cdk.base.imported import is_imported
+from claim_check_cdk.base.shared import top_level_stack
 from claim_check_cdk.base.templates import Resource, Templates, parse_json
 from claim_check_cdk.base.tokens import with_placeholders
-from claim_check_cdk.base.validation import is_imported, top_level_stack
 from claim_check_cdk.routes.event_rule import EventRule
 from claim_check_cdk.routes.object_rules import CYCLE, ObjectRules
 from claim_check_cdk.rules.deployed_names import matches, sample_of

@@ -5,9 +5,10 @@ from collections.abc import Iterator
 from aws_cdk import Duration, Size
 
 from claim_check_cdk.base.durations import format_seconds
+from claim_check_cdk.base.imported import IMPORT_AS_FIFO, is_imported, may_be_fifo
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import is_token, known, known_bytes, known_seconds
-from claim_check_cdk.base.validation import IMPORT_AS_FIFO, REPLACES_PART, is_imported, may_be_fifo
+from claim_check_cdk.base.validation import REPLACES_PART
 from claim_check_cdk.rules.findings import ConstructFinding
 from claim_check_cdk.rules.pack import rule
 from claim_check_cdk.rules.parts import Queue

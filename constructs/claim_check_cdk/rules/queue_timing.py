@@ -5,10 +5,10 @@ from typing import Any, Final
 
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES, SQS_MAX_RECEIVE_COUNT, SQS_MAX_RETENTION_SECONDS
 from claim_check_cdk.base.durations import DAY, format_seconds
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.shared import shared_facts, shared_list
 from claim_check_cdk.base.templates import Resource, Templates, UnknownValueError
 from claim_check_cdk.base.tokens import is_token, known
-from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.queues.queue_arguments import VISIBILITY_FACTOR, counted_timeout, least_visibility
 from claim_check_cdk.rules.findings import Finding, warns_if_unknown
 from claim_check_cdk.rules.pack import rule

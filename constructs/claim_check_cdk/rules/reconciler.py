@@ -12,12 +12,12 @@ from aws_cdk import aws_s3 as s3
 
 from claim_check.spec.object_keys import TENANT_PLACEHOLDER
 from claim_check_cdk.base.findings import Severity
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.resource_records import recorded_about, shared_about
 from claim_check_cdk.base.same_resource import env_advice
 from claim_check_cdk.base.shared import shared_list, source_queue_of, stage_of
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import differ, tokens_in
-from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.buckets.sender_bucket import common_prefix
 from claim_check_cdk.extensions.reconciler import BucketReaders, is_same_queue
 from claim_check_cdk.parts import PipelineQueue

@@ -7,9 +7,9 @@ from typing import Any
 
 from claim_check.spec.limits import SQS_MAX_RETENTION_SECONDS, SQS_MAX_VISIBILITY_SECONDS
 from claim_check_cdk.base.durations import DAY
+from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.shared import holder_of, stage_of
 from claim_check_cdk.base.templates import Resource, Templates, UnknownValueError
-from claim_check_cdk.base.validation import is_imported
 from claim_check_cdk.queues.retained_for_queues import RetainedForQueues, RetainedObjects
 from claim_check_cdk.retention_plan import RetentionPlan, longest
 from claim_check_cdk.rules.findings import ConstructFinding, Finding
