@@ -6,6 +6,7 @@ import socket
 from collections.abc import Iterator, Mapping, MutableMapping
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,6 +18,8 @@ from claim_check_ops.local.target import Target
 FILE: Final = Path(".local") / "aws.json"
 """The file's path, relative to the folder where both commands run. Git ignores it."""
 
+_PACKAGE: Final = "claim-check-sqs"
+
 
 class NotRunning(Exception):
     """No emulator is running for the current folder."""
@@ -24,7 +27,7 @@ class NotRunning(Exception):
 
 @contextmanager
 def announce(environment: Mapping[str, str], file: Path = FILE) -> Iterator[None]:
-    """Record this process's ID and the emulator's variables in ``file`` during the block, unless another one runs."""
+    """Record this process and the emulator's variables in ``file`` during the block, unless another one runs."""
     if other := _running(file):
         raise EmbeddedAwsError(
             f"Process {other['pid']} is already running an emulator for {Path.cwd()}. Fix: use it, or stop it first."
@@ -32,7 +35,7 @@ def announce(environment: Mapping[str, str], file: Path = FILE) -> Iterator[None
     if not file.parent.exists():
         file.parent.mkdir(exist_ok=True)
         (file.parent / ".gitignore").write_text("*\n", encoding="utf-8")
-    announcement = json.dumps({"pid": os.getpid(), "environment": dict(environment)})
+    announcement = json.dumps({"pid": os.getpid(), "release": version(_PACKAGE), "environment": dict(environment)})
     file.write_text(announcement, encoding="utf-8")
     try:
         yield
@@ -101,6 +104,11 @@ class RunningAws(EmbeddedAws):
             raise EmbeddedAwsError(
                 f"No emulator was started in {Path.cwd()}. Fix: run `claim-check local up`, which also deploys your app"
             ) from error
+        if (_running(FILE) or {}).get("release") != version(_PACKAGE):
+            raise EmbeddedAwsError(
+                "The emulator was started by another release of claim-check-sqs, whose Python may not run this one's "
+                "functions. Fix: stop it, which deletes its data, and run `claim-check local up` again"
+            )
         if not (self.folder / _OPTIONS).exists():
             raise EmbeddedAwsError(
                 'The emulator is still starting. Fix: wait until `claim-check local up` prints "Deployed"'

@@ -154,6 +154,13 @@ def test_local_deploy_refuses_an_emulator_that_is_starting(variables):
         assert "still starting" in why_not_deployed()
 
 
+@pytest.mark.parametrize("release", [{}, {"release": "0.1.0"}])
+def test_local_deploy_refuses_the_emulator_of_another_release(variables, release):
+    with running.announce(variables):
+        running.FILE.write_text(json.dumps({"pid": 1, "environment": variables} | release))
+        assert "another release" in why_not_deployed()
+
+
 # --- Waiting ----------------------------------------------------------------------------------------------------------
 
 
