@@ -50,7 +50,7 @@ _LEFT_AS_TEXT: Final = (
 _TWINS: Final = (
     "the payload fits both {} and {}, which have the same fields, so it's unknown which one it is. Fix: give each "
     "event type a function that takes one model, with a Router, or give the models a Literal field that the "
-    "publisher sets"
+    "publisher sets. A handler's union also works if the event's type is exactly the name of its class"
 )
 
 _ITEMS: Final = {"list": "items_schema", "set": "items_schema", "frozenset": "items_schema", "dict": "values_schema"}
