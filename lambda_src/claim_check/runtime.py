@@ -76,19 +76,19 @@ class Deadline:
         """Whether the message was abandoned because the worker is shutting down."""
         self.seconds_before_start = 0.0
         """How long the message's batch had been running when it started. In a worker, that's no time."""
-        self._excuses: list[Callable[[], ConsumeError | None]] = []
+        self._explanations: list[Callable[[], ConsumeError | None]] = []
 
     @contextmanager
-    def excusing_timeout(self, excuse: Callable[[], ConsumeError | None]) -> Iterator[None]:
+    def timeout_explained_by(self, explain: Callable[[], ConsumeError | None]) -> Iterator[None]:
         """Let one of the library's own waits take the blame if Lambda times out in this block, to spare the attempt.
 
-        ``excuse`` returns the error to report in place of the timeout, or None if the handler is to blame.
+        ``explain`` returns the error to report in place of the timeout, or None if the handler is to blame.
         """
-        self._excuses.append(excuse)
+        self._explanations.append(explain)
         try:
             yield
         finally:
-            self._excuses.remove(excuse)
+            self._explanations.remove(explain)
 
     def remaining(self) -> float:
         """Return the number of seconds left, which is never negative."""

@@ -83,10 +83,10 @@ class WatchedDeadline(Deadline):
         with self.reporting:
             return self._report()
 
-    def excuse(self) -> ConsumeError | None:
+    def explanation(self) -> ConsumeError | None:
         """Return the error to report in place of a timeout, or None if the handler would be to blame."""
         late = NoTurn(_STARTED_LATE) if self.started_late else None
-        return next(filter(None, [excuse() for excuse in self._excuses[::-1]]), late)
+        return next(filter(None, [explain() for explain in self._explanations[::-1]]), late)
 
     def refund(self, error: NoTurn) -> None:
         """Fail the running attempt without counting it. Close the deadline first, so that its handler can't commit."""
@@ -96,7 +96,7 @@ class WatchedDeadline(Deadline):
 
     def _report(self) -> Outcome:
         self.close()
-        error = (self.excuse() or TimedOut()).with_traceback(stack_of(self._thread))
+        error = (self.explanation() or TimedOut()).with_traceback(stack_of(self._thread))
         telemetry = self._runtime.telemetry
         fields = MessageLog(telemetry, self._delivery, None).fields
         telemetry.log("error", _ABOUT_TO_TIME_OUT, errorCode=error.code, frames=frames_of(error), **fields)
@@ -157,14 +157,14 @@ def abandon(deadlines: Iterable[WatchedDeadline]) -> None:
     Their handlers may never get to do that, because Lambda freezes the process. The refunds have a thread of their own,
     so that a slow inbox can't delay the batch's response past the timeout.
     """
-    excused = []
+    explained = []
     for deadline in deadlines:
         deadline.close()
-        if isinstance(error := deadline.excuse(), NoTurn):
-            excused.append((deadline, error))
+        if isinstance(error := deadline.explanation(), NoTurn):
+            explained.append((deadline, error))
 
     def refund() -> None:
-        for deadline, error in excused:
+        for deadline, error in explained:
             deadline.refund(error)
 
     refunding = threading.Thread(target=refund, name="refunds", daemon=True)

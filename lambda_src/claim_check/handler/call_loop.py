@@ -73,7 +73,7 @@ class CallLoop:
         telemetry = self.runtime.telemetry
         permit.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
         try:
-            with self._deadline.excusing_timeout(self._excuse):
+            with self._deadline.timeout_explained_by(self._explain_timeout):
                 result = self._call_until_done(call, permit)
         except DeadlineExceeded as error:
             has_lost_time = self.turn.has_waited or self._has_lost_much_time or self._losses_to_rivals > 0
@@ -86,7 +86,7 @@ class CallLoop:
         finally:
             self.turn.leave()
 
-    def _excuse(self) -> NoTurn | None:
+    def _explain_timeout(self) -> NoTurn | None:
         """Excuse a handler that's still running. It may hang every time, so a brief conflict isn't enough."""
         return NoTurn(_NO_TURN) if self._has_lost_much_time else None
 

@@ -61,7 +61,7 @@ def commit[Answer](
     failures = 0
     while True:
         try:
-            with span("commit"), deadline.excusing_timeout(_unanswered), blocking_call():
+            with span("commit"), deadline.timeout_explained_by(_unanswered), blocking_call():
                 return write()
         except Unavailable as error:
             failures += 1
