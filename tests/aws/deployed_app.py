@@ -24,9 +24,9 @@ from claim_check.settings import ConsumerSettings
 from claim_check_ops.discovery import inventory
 from claim_check_ops.operations.verify.consumers import record_of
 from claim_check_ops.shell.aws import client, listed
-from demo.waiting import wait_until
 from tests.aws.account import Account
 from tests.aws.runner import Mismatch, Stopped, expect
+from tests.support.waiting import wait_until
 
 _AWS_SECONDS = 15 * 60
 """The longest wait on AWS, where new roles, rules, and mappings take minutes to work, and alarms to fire."""

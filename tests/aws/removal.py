@@ -7,12 +7,12 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
 from claim_check_ops.shell.aws import listed
-from demo.waiting import wait_until
 from tests.aws.account import Rejected
 from tests.aws.clients import persistent_client
 from tests.aws.deployment import find_stack, is_busy, stack_resources
 from tests.aws.names import DESCRIPTION, RUN_NAME, asset_prefix
 from tests.aws.output import say
+from tests.support.waiting import wait_until
 
 KEPT_BY_AWS = (
     "AWS keeps these at no charge: a system backup of each table (35 days), the deleted stack's record (90 days), "

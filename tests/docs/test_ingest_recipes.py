@@ -9,9 +9,9 @@ import aws_cdk as cdk
 
 from claim_check.ingest.notifications import parse
 from claim_check_cdk import DomainTable, LedgerTable, S3Ingest
-from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
 from tests.support.pages import EXAMPLES, template_of
+from tests.support.waiting import wait_until
 
 LOCAL = {"claim-check:local": "true"}
 COUNTING_HANDLERS = """

@@ -9,10 +9,10 @@ from aws_cdk import aws_lambda as lambda_
 from claim_check import Event, PayloadStore, Producer
 from claim_check_cdk import InvalidSettingsError, LibraryLayer
 from claim_check_ops.local import EmbeddedAws
-from demo.waiting import wait_until
 from tests.support.deployed import deploy
 from tests.support.pages import EXAMPLES, synthesize
 from tests.support.programs import needs
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.integration

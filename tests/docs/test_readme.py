@@ -16,9 +16,9 @@ from aws_cdk.assertions import Match, Template
 
 from claim_check import testing
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue
-from demo.waiting import wait_until
 from tests.support.examples import load
 from tests.support.pages import DOCS, EXAMPLES, ROOT, blocks
+from tests.support.waiting import wait_until
 
 PAGE = ROOT / "README.md"
 BASH = ("bash", "-ec")

@@ -18,12 +18,12 @@ from claim_check.settings import PRODUCER_OUTPUT, WORKER_OUTPUT
 from claim_check_cdk.consumers.fargate_worker import HEALTH_FILE
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
 from claim_check_ops.ui.server import serve
-from demo.deployment import is_empty
-from demo.waiting import wait_until
 from tests.support.cloudformation import deploy_assembly
+from tests.support.demo_code import is_empty
 from tests.support.deployed import ATTEMPTS, MAX_ATTEMPTS, run_command
 from tests.support.pages import EXAMPLES, run_app
 from tests.support.templates import only
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

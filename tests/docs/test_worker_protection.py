@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from demo.waiting import wait_until
 from tests.support.pages import DOCS, EXAMPLES
+from tests.support.waiting import wait_until
 
 ON = {"ProtectionEnabled": True, "ExpiresInMinutes": 150}
 OFF = {"ProtectionEnabled": False}

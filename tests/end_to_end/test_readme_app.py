@@ -8,10 +8,10 @@ from functools import partial
 
 from claim_check import Event, Producer
 from claim_check_ops.local import CdkCli
-from demo.waiting import wait_until
 from tests.support.deployed import run_command
 from tests.support.pages import EXAMPLES
 from tests.support.projects import SHARED_BUILDS
+from tests.support.waiting import wait_until
 
 
 def test_a_deployed_pipeline_counts_a_file_once_and_dead_letters_a_bad_one(embedded_aws, tmp_path, monkeypatch):

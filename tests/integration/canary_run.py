@@ -29,9 +29,8 @@ from claim_check.runtime import Runtime
 from claim_check.spec.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from claim_check_examples.evidence import EVIDENCE_FILED
 from claim_check_ops.local import EmbeddedAws
-from demo.deployment import Deployment
-from demo.direct_uploads import DirectUploads, declaration
 from tests.support.canary import Canary, told
+from tests.support.demo_code import Deployment, DirectUploads, declaration
 from tests.support.deployed import release, run_command
 from tests.support.settling import settle
 from tests.support.worker_place import Place

@@ -20,10 +20,9 @@ from claim_check.messages.envelope_codec import encode
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check.runtime import Runtime
 from claim_check.spec.object_keys import object_key
-from demo.deployment import Deployment
-from demo.documents import Documents
-from demo.waiting import wait_until
+from tests.support.demo_code import Deployment, Documents
 from tests.support.metric_sources import emits, services, watched
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -9,12 +9,11 @@ import pytest
 
 from claim_check.dynamodb.client import to_dynamodb
 from claim_check.dynamodb.inbox import inbox_item
-from demo.deployment import Deployment
-from demo.direct_uploads import OUTPUT, DirectUploads
-from demo.waiting import wait_until
 from tests.integration.canary_run import CanaryRun, planted_line, planted_metric
 from tests.support.canary import Canary, told
+from tests.support.demo_code import OUTPUT, Deployment, DirectUploads
 from tests.support.inbox_rows import row_of
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

@@ -23,11 +23,11 @@ from aws_cdk.assertions import Annotations, Match
 from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, DomainTable
 from claim_check_cdk.packaging.wheels import versions_in
 from claim_check_ops.local import CdkCli, CdkCliError, EmbeddedAws, cdk_cli
-from demo.waiting import wait_until
 from tests.support.deployed import deploy
 from tests.support.pages import EXAMPLES
 from tests.support.programs import needs
 from tests.support.templates import findings, flags
+from tests.support.waiting import wait_until
 from tests.support.wheels import make_wheel, write_files
 
 # --- An app -----------------------------------------------------------------------------------------------------------

@@ -22,11 +22,11 @@ from claim_check.settings import OutboxSettings, ProducerSettings, ReconcilerSet
 from claim_check.spec.limits import MIB
 from claim_check.testing import run_exported
 from claim_check.webhooks import wiring as webhooks_wiring
-from demo.waiting import wait_until
 from tests.support.compressed_pipeline import CONTENT, WITHOUT_WAITING, CompressedPipeline
 from tests.support.deployed import command_environment, deploy, run_command
 from tests.support.projects import SHARED_BUILDS, synthesize_project
 from tests.support.tables import create_table
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

@@ -9,15 +9,12 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-import demo.__main__ as command
 from claim_check.spec.limits import KIB, MIB
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.report import Moved, Report
-from demo.counting_proxy import Read, peak
-from demo.deployment import Deployment
-from demo.drill import DrillRun
-from demo.drill_mix import Mix
+from tests.support.demo_code import Deployment, DrillRun, Mix, Read, peak
+from tests.support.demo_code import demo_main as command
 from tests.support.deployed import deploy
 
 # --- Drill ------------------------------------------------------------------------------------------------------------

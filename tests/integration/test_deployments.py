@@ -26,11 +26,11 @@ from claim_check_ops.local.edits import function_sources
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
 from claim_check_ops.local.inside.saved_code import SOURCES
 from claim_check_ops.local.postgres import SECRET, local_database
-from demo.waiting import wait_until
 from tests.support.cloudformation import DeploymentError, deploy_assembly, describe, destroy_stack
 from tests.support.deployed import run_command
 from tests.support.pages import EXAMPLES
 from tests.support.projects import SHARED_BUILDS, synthesize_project
+from tests.support.waiting import wait_until
 
 # --- Destroy ----------------------------------------------------------------------------------------------------------
 # A stack that was used can be destroyed and deployed again, and a bucket that is retained keeps its objects.

@@ -20,11 +20,10 @@ from claim_check.spec.limits import GIB
 from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.evidence import EVIDENCE_FILED
 from claim_check_ops.local import EmbeddedAws
-from demo.deployment import variables_of
-from demo.direct_uploads import OUTPUT, DirectUploads, declaration
-from demo.waiting import wait_until
+from tests.support.demo_code import OUTPUT, DirectUploads, declaration, variables_of
 from tests.support.programs import needs
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -28,13 +28,13 @@ from claim_check.runtime import Runtime
 from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.documents import document_key
 from claim_check_ops.cli import app
-from demo.deployment import Deployment
-from demo.waiting import wait_until
 from tests.support.dead_letters import dead_letter_copy
+from tests.support.demo_code import Deployment
 from tests.support.deployed import run_command
 from tests.support.effort import effort
 from tests.support.loads import check_loaded, file_of, load, loading_pipeline
 from tests.support.stored_data import Rejected
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -36,15 +36,15 @@ from claim_check_cdk import (
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 from claim_check_ops.shell.text import iso
-from demo.deployment import is_empty
-from demo.waiting import wait_until
 from tests.integration.incidents.conftest import CODE
 from tests.releases.surface import commands
+from tests.support.demo_code import is_empty
 from tests.support.deployed import deploy, run_command
 from tests.support.documented_policies import DocumentedPolicies
 from tests.support.https_server import https_server
 from tests.support.programs import needs
 from tests.support.shop import Shop, order
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.integration, needs("openssl")]
 

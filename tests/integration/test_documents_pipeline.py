@@ -19,9 +19,9 @@ from claim_check.runtime import Runtime
 from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED
 from claim_check_examples.documents import UnreadableFile, document_key
-from demo.deployment import Deployment
-from demo.waiting import wait_until
+from tests.support.demo_code import Deployment
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -12,10 +12,10 @@ from aws_cdk import aws_s3 as s3
 from claim_check.testing import run_exported
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.shell.aws import get_queue
-from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
 from tests.support.pages import EXAMPLES, run_app
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -25,9 +25,9 @@ from claim_check_ops.local import CdkCli, CdkCliError, EmbeddedAws, EmbeddedAwsE
 from claim_check_ops.local.embedded_aws import metric_documents
 from claim_check_ops.local.monitoring import QueueMetrics
 from claim_check_ops.local.postgres import EmbeddedPostgres
-from demo.waiting import wait_until
 from tests.support.cloudformation import DeployedStack, DeploymentError, deploy_assembly
 from tests.support.programs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

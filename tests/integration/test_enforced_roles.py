@@ -22,16 +22,21 @@ from claim_check.errors import AccessDenied, ReadRefused
 from claim_check.spec.object_keys import tenant_prefix
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
-from demo.deployment import WALLET_TABLE, find_deployment, find_documents
-from demo.documents import Documents
-from demo.evidence import Evidence
-from demo.ingest import Ingest, find_ingests
-from demo.scenario import Scenario
-from demo.wallet import Wallet
 from tests.integration import enforced, enforced_archive, enforced_ingest, enforced_outbox, enforced_reconciler
 from tests.integration.enforced import Function
 from tests.integration.enforced_denials import Caller, Calls, is_denied, key_of, put_objects_to_read
 from tests.support.cloudformation import DeployedStack
+from tests.support.demo_code import (
+    WALLET_TABLE,
+    Documents,
+    Evidence,
+    Ingest,
+    Scenario,
+    Wallet,
+    find_deployment,
+    find_documents,
+    find_ingests,
+)
 from tests.support.deployed import deploy
 from tests.support.effort import sampled
 from tests.support.pages import run_app

@@ -32,11 +32,11 @@ from claim_check.webhooks import delivery_id
 from claim_check.webhooks.endpoints import Endpoint
 from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.local import EmbeddedAws
-from demo.waiting import wait_until
 from tests.support.deployed import command_environment, run_command
 from tests.support.pages import DOCS
 from tests.support.settling import settle
 from tests.support.tables import create_table
+from tests.support.waiting import wait_until
 from tests.support.worker_thread import working
 
 pytestmark = pytest.mark.integration

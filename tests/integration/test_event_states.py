@@ -19,9 +19,9 @@ from claim_check.spec import tables
 from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
-from demo.waiting import wait_until
 from tests.support.inbox_rows import row_of
 from tests.support.programs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.integration, needs("openssl")]
 

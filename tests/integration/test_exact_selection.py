@@ -35,10 +35,10 @@ from claim_check.sql.connecting import database
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.operations.dlq.sending import Redrive
 from claim_check_ops.ui.server import serve
-from demo.waiting import wait_until
 from tests.support.deployed import run_command
 from tests.support.effort import effort
 from tests.support.shared_pipelines import PIPELINES, SharedPipelines, identity_of, row_key
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.usefixtures("short_dlq_polls")]
 

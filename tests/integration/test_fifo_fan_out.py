@@ -13,10 +13,10 @@ from claim_check import Event, Producer
 from claim_check.settings import DeadLetterSettings
 from claim_check_ops.cli.init import PROJECT
 from claim_check_ops.local import EmbeddedAws
-from demo.waiting import wait_until
 from tests.support.deployed import command_environment, deploy, run_command
 from tests.support.projects import SHARED_BUILDS, synthesize_project
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

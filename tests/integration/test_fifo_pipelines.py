@@ -14,10 +14,9 @@ from claim_check.metrics import Metric
 from claim_check.runtime import Runtime
 from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_ops.local import EmbeddedAws
-from demo.deployment import Deployment
-from demo.waiting import wait_until
-from demo.wallet import Wallet
+from tests.support.demo_code import Deployment, Wallet
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -19,11 +19,11 @@ from claim_check.messages.delivery import Delivery, from_api
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime
 from claim_check_ops.local import EmbeddedAws
-from demo.ingest import Ingest, IngestDeployment, find_ingests
-from demo.waiting import wait_until
 from tests.integration.conftest import OutputsOf
+from tests.support.demo_code import Ingest, IngestDeployment, find_ingests
 from tests.support.effort import effort
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

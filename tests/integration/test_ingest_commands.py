@@ -24,7 +24,7 @@ from claim_check.settings import IngestSettings
 from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, ledger_checkpoint_key
 from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

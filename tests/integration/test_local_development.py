@@ -17,10 +17,10 @@ from claim_check_ops.local.cdk_cli import CdkCli, default_output
 from claim_check_ops.local.edits import Edits
 from claim_check_ops.local.function_output import FunctionOutput, followed
 from claim_check_ops.shell.aws import event_source_mappings
-from demo.waiting import wait_until
 from tests.support.deployed import command_environment, deploy, run_command
 from tests.support.pages import ROOT
 from tests.support.projects import synthesize_project
+from tests.support.waiting import wait_until
 
 DEPLOYED = {
     "__init__.py": "",

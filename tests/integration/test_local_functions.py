@@ -10,7 +10,7 @@ import zipfile
 import pytest
 
 from claim_check_ops.local import EmbeddedAws
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 
 # --- Streams ----------------------------------------------------------------------------------------------------------
 # What a function on the emulator gets from its standard streams, from ``breakpoint()``, and from a queue.

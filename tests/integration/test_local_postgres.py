@@ -8,10 +8,9 @@ from unittest.mock import Mock
 import psycopg
 import pytest
 
-from benchmarks.figure import BenchmarkError
-from benchmarks.s3_server import WEED_VARIABLE, find_weed
 from claim_check_ops.local import EmbeddedAwsError, installation, postgres
 from claim_check_ops.local.postgres import EmbeddedPostgres, local_database, programs_folder
+from tests.support.benchmark_code import WEED_VARIABLE, BenchmarkError, find_weed
 
 # --- Starting ---------------------------------------------------------------------------------------------------------
 # The local PostgreSQL starts even if the temporary folder is too long for a socket, or closed to its user.

@@ -21,10 +21,10 @@ from claim_check.spec.tables import OPEN_INDEX
 from claim_check_cdk import InboxTable
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
-from demo.waiting import wait_until
 from tests.support.harness import Fakes
 from tests.support.inbox_rows import row_of
 from tests.support.programs import needs
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient

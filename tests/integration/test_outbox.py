@@ -28,14 +28,13 @@ from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, DomainTable,
 from claim_check_examples.orders import ORDER_PLACED, PAYMENT_DUE, Order
 from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
-from demo.orders import DESTINATION, Orders, OrdersDeployment, find_orders
-from demo.scenario import TENANT
-from demo.waiting import wait_until
 from stacks.examples.orders_stack import HANDLER_PACKAGE
 from tests.integration.conftest import OutputsOf
+from tests.support.demo_code import DESTINATION, TENANT, Orders, OrdersDeployment, find_orders
 from tests.support.deployed import deploy
 from tests.support.outbox_rows import row_of
 from tests.support.tables import create_table
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")

@@ -9,10 +9,10 @@ import pytest
 
 from claim_check import Event, Producer
 from claim_check_ops.shell.aws import listed
-from demo.waiting import wait_until
 from tests.support.deployed import MAX_ATTEMPTS, deploy, run_command
 from tests.support.projects import SHARED_BUILDS, synthesize_project
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 HANDLER = """
 import fcntl, os, re, signal, sqlite3, subprocess, tempfile

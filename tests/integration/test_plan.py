@@ -18,11 +18,6 @@ from pathlib import Path
 import boto3
 import pytest
 
-from benchmarks.child import ROOT
-from benchmarks.figures.request_counts import RequestCounter
-from benchmarks.orders import order_event
-from benchmarks.pipeline import Pipeline
-from benchmarks.write_units import WriteUnits
 from claim_check.aws import wiring
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.aws.session import Clients
@@ -42,11 +37,12 @@ from claim_check_ops.plan.costs import costs
 from claim_check_ops.plan.units import delayed_writes, outbox_row_bytes
 from claim_check_ops.plan.workload import Workload, fits_inline
 from claim_check_ops.shell.aws import listed
-from demo.waiting import wait_until
 from docs import generate_costs
+from tests.support.benchmark_code import ROOT, Pipeline, RequestCounter, WriteUnits, order_event
 from tests.support.deployed import deploy
 from tests.support.effort import effort
 from tests.support.tables import create_table
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

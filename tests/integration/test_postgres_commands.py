@@ -30,9 +30,9 @@ from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.operations.verify.consumers import TENANT
 from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.text import iso
-from demo.waiting import wait_until
 from tests.support.deployed import command_environment, run_command
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 from tests.support.worker_thread import working
 
 pytestmark = pytest.mark.integration

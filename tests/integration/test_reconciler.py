@@ -16,10 +16,10 @@ from claim_check.inbox import InboxRow
 from claim_check.spec.object_keys import key_hash, object_key
 from claim_check.spec.tables import InboxState, inbox_key
 from claim_check_ops.local import EmbeddedAws
-from demo.deployment import Deployment
-from demo.waiting import wait_until
 from tests.integration.conftest import OutputsOf
+from tests.support.demo_code import Deployment
 from tests.support.deployed import run_command
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -4,8 +4,7 @@ import sys
 
 import pytest
 
-from benchmarks.figures import instructions, reading
-from benchmarks.stand import Stand
+from tests.support.benchmark_code import Stand, instructions, reading
 from tests.support.effort import EVERYTHING
 from tests.support.programs import needs
 

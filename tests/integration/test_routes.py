@@ -12,7 +12,6 @@ from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckPipeline, ForeignMessages, InvalidSettingsError, KeyFilter, S3Ingest
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
-from demo.waiting import wait_until
 from tests.support.deployed import deploy
 from tests.support.extended_clients import LARGE, SMALL, TENANT, Pipeline
 from tests.support.projects import SHARED_BUILDS
@@ -24,6 +23,7 @@ from tests.support.templates import (
     only,
     without_function,
 )
+from tests.support.waiting import wait_until
 
 # --- Advice -----------------------------------------------------------------------------------------------------------
 # Messages arrive when a user sets up a subscription or a bucket's notifications as synthesis advises.

@@ -12,11 +12,10 @@ from claim_check.testing import run
 from claim_check_examples.sales import TABLES, handle
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import CONTEXT, local_database
-from demo.deployment import SALES_TABLE, find_deployment
-from demo.sales import Sales
 from stacks.examples.sales_stack import SalesStack
 from stacks.settings import Settings
 from tests.support.cloudformation import deploy_assembly
+from tests.support.demo_code import SALES_TABLE, Sales, find_deployment
 
 pytestmark = pytest.mark.integration
 

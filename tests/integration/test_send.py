@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from demo.deployment import Deployment
-from demo.waiting import wait_until
+from tests.support.demo_code import Deployment
 from tests.support.deployed import run_command
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

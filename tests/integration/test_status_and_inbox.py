@@ -16,7 +16,6 @@ import pytest
 from botocore import UNSIGNED
 from botocore.config import Config
 
-from benchmarks.orders import order_event
 from claim_check import Event
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import producer
@@ -27,14 +26,15 @@ from claim_check_cdk import ClaimCheckPipeline, Outbox
 from claim_check_examples.documents import UnreadableFile
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.shell.text import iso
-from demo.deployment import Deployment, variables_of
-from demo.waiting import wait_until
+from tests.support.benchmark_code import order_event
+from tests.support.demo_code import Deployment, variables_of
 from tests.support.deployed import deploy, run_command
 from tests.support.inbox_rows import row_of
 from tests.support.stored_data import TENANT as KEPT_TENANT
 from tests.support.stored_data import Pipeline
 from tests.support.tables import create_table
 from tests.support.templates import flags, make_stack
+from tests.support.waiting import wait_until
 
 TENANT = "tenant-looked-at"
 

@@ -33,9 +33,9 @@ from claim_check.spec.object_keys import id_hash
 from claim_check.spec.tables import outbox_key
 from claim_check_examples.documents import UnreadableFile
 from claim_check_ops.local import EmbeddedAws
-from demo.deployment import Deployment
-from demo.waiting import wait_until
+from tests.support.demo_code import Deployment
 from tests.support.unlocked_packages import EXCLUDE_NEWER
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from tests.support.recorded_spans import Spans

@@ -14,9 +14,8 @@ import pytest
 
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.operations.verify.consumers import TENANT
-from demo.deployment import Deployment, peek, variables_of
-from demo.verification import Verification
 from tests.integration.conftest import OutputsOf
+from tests.support.demo_code import Deployment, Verification, peek, variables_of
 from tests.support.deployed import run_command
 from tests.support.templates import PROJECT
 

@@ -27,13 +27,13 @@ from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_cdk import WebhookDelivery
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
-from demo.deployment import variables_of
-from demo.waiting import wait_until
 from tests.integration.test_erase import Shop
+from tests.support.demo_code import variables_of
 from tests.support.deployed import deploy, run_command
 from tests.support.https_server import https_server
 from tests.support.pages import EXAMPLES
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 TENANT = "t-1"
 LARGE = b"scan" * 50_000

@@ -14,9 +14,9 @@ import urllib3
 from claim_check.aws.session import Clients
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.local import EmbeddedAws
-from demo.waiting import wait_until
 from tests.support import like_windows
 from tests.support.tables import create_table
+from tests.support.waiting import wait_until
 from tests.support.worker_world import PATIENCE_SECONDS
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

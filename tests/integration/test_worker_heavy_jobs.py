@@ -10,8 +10,8 @@ from contextlib import contextmanager
 import pytest
 
 from claim_check.aws.session import Clients
-from demo.waiting import wait_until
 from tests.support.pages import EXAMPLES, ROOT
+from tests.support.waiting import wait_until
 from tests.support.worker_place import Place
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

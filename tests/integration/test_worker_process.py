@@ -12,7 +12,7 @@ import pytest
 
 from claim_check.aws.session import Clients
 from claim_check_ops.local import EmbeddedAws
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 from tests.support.worker_place import Place
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

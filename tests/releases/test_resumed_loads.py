@@ -18,9 +18,9 @@ from claim_check.aws import wiring
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
-from demo.waiting import wait_until
 from tests.support.loads import TABLE, loading_pipeline, unfinished_row
 from tests.support.stored_data import EVENT_TYPE, SECONDS, TENANT
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

@@ -6,13 +6,13 @@ from itertools import islice
 
 import pytest
 
-from benchmarks.large_tables import analyze, empty, fill_outbox, rows_read
 from claim_check.errors import AlreadyStaged, Conflict, Unavailable
 from claim_check.outbox import due_items, items, releases
 from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.sweep import StreamRelay
 from claim_check.outbox.table import DynamoDbOutbox
+from tests.support.benchmark_code import analyze, empty, fill_outbox, rows_read
 from tests.support.outbox_world import DESTINATION, OutboxWorld, event_of, relay_settings, stream_event
 from tests.support.sql_outbox_world import SqlWorld
 from tests.support.tables import create_table

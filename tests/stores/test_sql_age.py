@@ -20,12 +20,12 @@ import pytest
 
 import claim_check
 import claim_check_ops
-from benchmarks import large_tables as tables
 from claim_check.errors import Unavailable
 from claim_check.handler.unit_of_work import unit_of
 from claim_check.inbox import Guard
 from claim_check.runtime import Runtime
 from claim_check.sql import Connection, Database, PostgresInbox, outbox_schedule
+from tests.support.benchmark_code import large_tables as tables
 from tests.support.inbox_rows import row_of
 from tests.support.outbox_world import event_of
 from tests.support.sql_outbox_world import SqlWorld

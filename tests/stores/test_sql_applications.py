@@ -26,12 +26,12 @@ from sqlalchemy.orm import DeclarativeBase, Session, scoped_session, sessionmake
 from claim_check import safe_to_repeat
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, InvalidSetting
 from claim_check.testing import InMemoryOutbox, run
-from demo.waiting import wait_until
 from tests.support import late_imports
 from tests.support.examples import load
 from tests.support.harness import Fakes
 from tests.support.outbox_world import event_of
 from tests.support.sql_outbox_world import SqlWorld
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.integration]
 

@@ -6,12 +6,12 @@ from functools import partial
 
 import pytest
 
-from benchmarks import large_tables as tables
-from benchmarks.large_tables import CONSUMER, TENANT, block_groups, fill_inbox, fill_outbox, rows_read
 from claim_check.outbox.sweep import Sweep
 from claim_check.sql import Database, PostgresInbox, PostgresOutbox, outbox_search
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.inbox.rerun import CompletedEvents
+from tests.support.benchmark_code import CONSUMER, TENANT, block_groups, fill_inbox, fill_outbox, rows_read
+from tests.support.benchmark_code import large_tables as tables
 from tests.support.sql_outbox_world import SqlWorld
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

@@ -13,7 +13,6 @@ import psycopg
 import pytest
 from typer.testing import CliRunner
 
-from benchmarks.large_tables import analyze, block_groups, fill_outbox, rows_read
 from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
 from claim_check.outbox.relay import Relay
 from claim_check.spec.tables import InboxState
@@ -23,12 +22,13 @@ from claim_check.sql.migrations import migrate, migrate_when_available
 from claim_check_ops.cli import app
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.operations.status.postgres import pending_migrations
-from demo.waiting import wait_until
+from tests.support.benchmark_code import analyze, block_groups, fill_outbox, rows_read
 from tests.support.harness import Fakes
 from tests.support.inbox_rows import row_of
 from tests.support.outbox_rows import row_of as outbox_row
 from tests.support.outbox_world import DESTINATION, event_of, relay_settings
 from tests.support.sql_outbox_world import SqlWorld
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -18,11 +18,11 @@ from claim_check.handler.message import Message
 from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.sweep import Sweep
 from claim_check.sql import Database, PostgresInbox, PostgresOutbox, Transaction
-from demo.waiting import wait_until
 from tests.support.examples import load
 from tests.support.harness import Fakes
 from tests.support.outbox_world import BEFORE_SEND_SECONDS, event_of, relay_settings
 from tests.support.sql_outbox_world import SqlWorld
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

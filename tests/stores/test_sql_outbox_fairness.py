@@ -6,13 +6,13 @@ from unittest import mock
 
 import pytest
 
-from benchmarks.large_tables import empty, fill_outbox
 from claim_check.errors import Unavailable
 from claim_check.messages.delivery import SendResult
 from claim_check.outbox.relay import PARALLEL, Relay
 from claim_check.outbox.rows import BATCH
 from claim_check.sql import PostgresOutbox, outbox
 from claim_check.testing.clock import ManualClock
+from tests.support.benchmark_code import empty, fill_outbox
 from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.outbox_world import relay_settings
 

@@ -7,13 +7,13 @@ import pytest
 import sqlalchemy as sa
 from psycopg.types import TypeInfo
 
-from benchmarks.far_database import FarDatabase
 from claim_check.errors import Unavailable
 from claim_check.runtime import Runtime
 from claim_check.sql import Database, PostgresInbox, PostgresOutbox
 from claim_check.sql import connecting as postgres
 from claim_check.sql.database import OwnDatabase
 from docs.examples.postgres.session import session_in
+from tests.support.benchmark_code import FarDatabase
 from tests.support.busy_pool import busy_pool
 from tests.support.harness import Fakes
 from tests.support.outage_check import expect_outage

@@ -27,10 +27,10 @@ from claim_check.sql import connecting as postgres
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.operations.status.causes import inbox_causes
 from claim_check_ops.operations.status.postgres import locks
-from demo.waiting import wait_until
 from tests.support.examples import load
 from tests.support.forks import FORKS_WITH_THREADS
 from tests.support.harness import TTL_SECONDS, Fakes, Sent
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

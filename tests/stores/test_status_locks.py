@@ -10,8 +10,8 @@ import pytest
 from claim_check.sql import Database
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.operations.status import collect
-from demo.waiting import wait_until
 from tests.support.status_world import Command
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

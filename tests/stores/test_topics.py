@@ -19,9 +19,9 @@ from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, Sen
 from claim_check.messages.envelope_codec import decode
 from claim_check.outbox.wiring import outbox, relay
 from claim_check.settings import ProducerSettings
-from demo.waiting import wait_until
 from tests.support.outbox_world import event_of, relay_settings
 from tests.support.tables import REGION, create_table
+from tests.support.waiting import wait_until
 
 TOPIC = f"arn:aws:sns:{REGION}:000000000000:documents"
 BUS = f"arn:aws:events:{REGION}:000000000000:event-bus/documents"

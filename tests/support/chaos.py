@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 import psycopg
 
 from claim_check.errors import Unavailable
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 
 PATIENCE_SECONDS = 1800.0
 OTHERS = b"FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"

@@ -16,7 +16,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ForeignMessages, ProducerSettings, WireFormat
 from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY
 from claim_check_ops.local import EmbeddedAws
-from demo.extended_client import sns_client, sqs_client
+from tests.support.demo_code import sns_client, sqs_client
 from tests.support.fakes.telemetry import RecordedTelemetry
 
 TENANT, EVENT_TYPE = "t-1", "OrderPlaced"

@@ -9,8 +9,8 @@ import threading
 
 from handlers_of_test import EFFECTS, MARKS, deaf, mark
 
-from demo.waiting import wait_until
 from docs.examples.worker import child_process
+from tests.support.waiting import wait_until
 
 FORK = multiprocessing.get_context("fork")
 

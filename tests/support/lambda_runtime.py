@@ -19,7 +19,7 @@ from importlib.metadata import distribution
 from pathlib import Path
 from typing import Any
 
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 
 FUNCTION = "consumer"
 

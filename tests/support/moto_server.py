@@ -16,7 +16,7 @@ from typing import Any
 
 import boto3
 
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 
 REGION = "eu-west-1"
 ACCOUNT = "123456789012"

@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 
 CLI = f"{shlex.quote(sys.executable)} -m claim_check_ops"
 _ENDED = re.compile(r"\[exit (\d+)\]")

@@ -9,7 +9,7 @@ import json
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
 from claim_check_ops.shell.aws import event_source_mappings
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def settle(aws: EmbeddedAws, *queue_urls: str) -> None:

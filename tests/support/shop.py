@@ -14,10 +14,10 @@ from claim_check.aws.session import Clients
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check_ops.local import EmbeddedAws
-from demo.deployment import variables_of
-from demo.waiting import wait_until
+from tests.support.demo_code import variables_of
 from tests.support.deployed import run_command
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 
 @dataclass

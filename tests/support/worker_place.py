@@ -19,8 +19,8 @@ from claim_check.dynamodb.inbox import inbox_row
 from claim_check.inbox import InboxRow
 from claim_check.settings import ProducerSettings
 from claim_check_ops.local import EmbeddedAws
-from demo.waiting import wait_until
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 PATIENT = """
 from claim_check.worker import loop

@@ -7,9 +7,9 @@ from botocore.httpsession import URLLib3Session
 from botocore.utils import get_environ_proxies
 
 from claim_check.aws.session import shared
-from demo.direct_uploads import UploadClient, declaration, url_on_emulator
 from tests.aws.deployed_app import unique
 from tests.aws.runner import expect
+from tests.support.demo_code import UploadClient, declaration, url_on_emulator
 
 CONTENT = b"the content of a file"
 

@@ -15,15 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from unittest import mock
 
-from benchmarks import child
-from benchmarks.contention import run
-from benchmarks.contention.instances import FORK, Setting
-from benchmarks.contention.workloads import TABLE, WORKLOADS, Workload
-from benchmarks.stand import Stand
 from claim_check import PermanentError, Table
 from claim_check.consume.batch import Consumer
 from claim_check.settings import ConsumerSettings
-from demo.waiting import wait_until
+from tests.support.benchmark_code import FORK, TABLE, WORKLOADS, Setting, Stand, Workload, child, run
+from tests.support.waiting import wait_until
 
 TOTALS = Table(TABLE, "pk")
 QUICK_MESSAGES = 5

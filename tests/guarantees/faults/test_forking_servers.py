@@ -20,10 +20,10 @@ from claim_check.aws.session import Clients
 from claim_check.outbox import wiring
 from claim_check.settings import RelaySettings
 from claim_check_ops.local.server import signal_group
-from demo.waiting import wait_until
 from tests.support.effort import effort
 from tests.support.scripted_aws import scripted_aws
 from tests.support.tables import create_table
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,9 @@ from random import Random
 
 import pytest
 
-from demo.deployment import is_empty
 from tests.guarantees.faults.load_worker import OVERRUN_ROWS, work
 from tests.support.chaos import PATIENCE_SECONDS, Processes, start_process
+from tests.support.demo_code import is_empty
 from tests.support.effort import effort
 from tests.support.loads import check_loaded, file_of, loading_pipeline, unfinished_row
 from tests.support.settling import settle

@@ -2,12 +2,10 @@
 
 import pytest
 
-from benchmarks.contention.run import drain
-from benchmarks.contention.workloads import CONTENDED
-from benchmarks.stand import Stand
 from claim_check.errors import ErrorCode
 from claim_check.metrics import Metric
 from tests.guarantees.faults import one_message_functions as functions
+from tests.support.benchmark_code import CONTENDED, Stand, drain
 from tests.support.effort import EVERYTHING, effort
 
 pytestmark = pytest.mark.integration

@@ -24,12 +24,12 @@ from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import KIB, MIB
 from claim_check.sql.connecting import database
 from claim_check_ops.shell.aws import get_queue
-from demo.waiting import wait_until
 from tests.guarantees.faults import pipeline_process
 from tests.support.chaos import PATIENCE_SECONDS, DatabaseFaults, Processes, UnreliableNetwork, start_process
 from tests.support.effort import effort
 from tests.support.shared_pipelines import PIPELINES, SharedPipelines, row_key
 from tests.support.tables import create_table
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(effort(3600, sample=900))]
 

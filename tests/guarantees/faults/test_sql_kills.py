@@ -18,10 +18,10 @@ from claim_check.spec.limits import DAY_SECONDS
 from claim_check.sql import Database
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import EmbeddedPostgres
-from demo.waiting import wait_until
 from tests.guarantees.faults.sql_worker import ACCOUNTS, VISIBILITY_SECONDS, work
 from tests.support.chaos import OTHERS, PATIENCE_SECONDS, DatabaseFaults, Processes, start_process
 from tests.support.effort import effort, sampled
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

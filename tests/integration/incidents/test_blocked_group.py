@@ -10,11 +10,11 @@ import pytest
 
 from claim_check import Event
 from claim_check.testing import run_exported
-from demo.waiting import wait_until
 from tests.integration.incidents.shop import defective
 from tests.support.deployed import run_command
 from tests.support.runbook import commands
 from tests.support.shop import order
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -23,11 +23,11 @@ from claim_check.outbox import wiring as outbox_wiring
 from claim_check.runtime import Runtime
 from claim_check.settings import PRODUCER_OUTPUT, OutboxSettings, ProducerSettings, ReconciliationSettings
 from claim_check_ops.local.monitoring import QueueMetrics
-from demo.waiting import wait_until
 from tests.support.deployed import run_command
 from tests.support.effort import effort
 from tests.support.runbook import DAY_TO_DAY, commands, commands_in, erasure_commands, section
 from tests.support.shop import Shop, order
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -11,12 +11,12 @@ from aws_cdk import aws_s3 as s3
 
 from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.local.monitoring import monitored
-from demo.waiting import wait_until
 from tests.conftest import OnceForAll
 from tests.integration.incidents.conftest import CODE, deployed
 from tests.integration.incidents.test_screens import HOSTILE, PHONE, Operator
 from tests.support.deployed import run_command
 from tests.support.shop import Shop
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -19,11 +19,11 @@ from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings, OutboxSettings
 from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.ui.server import serve
-from demo.waiting import wait_until
 from tests.support.browser import Browser
 from tests.support.deployed import run_command
 from tests.support.programs import needs
 from tests.support.shop import Shop, order
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -25,8 +25,8 @@ from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, Outbox, Reconciler, S3Ingest, WebhookDelivery
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.ui.server import serve
-from demo.deployment import variables_of
 from tests.integration.incidents.shop import Cancelled, handle, refuse
+from tests.support.demo_code import variables_of
 from tests.support.deployed import deploy, run_command
 from tests.support.runbook import DAY_TO_DAY, RECOVERY, RUNBOOK, commands_in, section
 from tests.support.shop import Shop, order

@@ -25,8 +25,8 @@ import pytest
 from packaging.requirements import Requirement
 
 from claim_check_cdk.packaging.bundling import bundle
-from demo.waiting import wait_until
 from tests.support.projects import synthesize_project
+from tests.support.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
 SITE_PACKAGES = Path(sysconfig.get_path("purelib"))

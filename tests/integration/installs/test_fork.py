@@ -12,10 +12,10 @@ import pytest
 
 from claim_check_cdk.packaging.uv import find_uv
 from claim_check_ops.shell.aws import listed
-from demo.waiting import wait_until
 from tests.support.cloudformation import deploy_assembly
 from tests.support.pages import EXAMPLES, ROOT
 from tests.support.settling import settle
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

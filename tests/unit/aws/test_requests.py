@@ -6,7 +6,6 @@ from decimal import Decimal
 
 import pytest
 
-from benchmarks.pipeline import PRODUCER_SETTINGS
 from claim_check import Condition, Event, Table
 from claim_check.aws import wiring
 from claim_check.aws.session import shared
@@ -15,6 +14,7 @@ from claim_check.messages.event import has_encoded_json
 from claim_check.runtime import Retry
 from claim_check.settings import ProducerSettings
 from claim_check.testing import run
+from tests.support.benchmark_code import PRODUCER_SETTINGS
 from tests.support.scripted_aws import scripted_aws
 
 ACCEPTED = (200, {}, b'{"Successful":[{"Id":"0","MessageId":"m","MD5OfMessageBody":""}]}')

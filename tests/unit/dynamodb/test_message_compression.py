@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from benchmarks.orders import order_json
 from claim_check.dynamodb import message_compression
 from claim_check.dynamodb.inbox import inbox_item, inbox_row
 from claim_check.dynamodb.items import item_size
 from claim_check.dynamodb.message_compression import DICTIONARY
 from claim_check.inbox import KEPT_MESSAGE_BYTES, SKIPPED
 from claim_check.messages.envelope_codec import decode
+from tests.support.benchmark_code import order_json
 from tests.support.harness import Fakes
 
 

@@ -9,7 +9,7 @@ import pytest
 from claim_check.spec.limits import MIB
 from claim_check.testing import run, run_ingest
 from claim_check_examples import documents, inventory
-from demo.sample_files import write_order
+from tests.support.demo_code import write_order
 from tests.support.foreign_world import ForeignWorld
 from tests.support.ingest_world import IngestWorld
 

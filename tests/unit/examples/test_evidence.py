@@ -13,7 +13,7 @@ from claim_check.testing import run
 from claim_check_examples import evidence
 from claim_check_examples.evidence import CHUNK_BYTES, TEST_VIRUS, extract_text, index, register, scan
 from claim_check_examples.words import CHUNK_CHARACTERS, MAX_CHARACTERS
-from demo.sample_files import write_pdf
+from tests.support.demo_code import write_pdf
 
 
 @pytest.fixture(autouse=True)

@@ -9,15 +9,11 @@ from types import SimpleNamespace
 import pytest
 from botocore.exceptions import SSLError
 
-from benchmarks.certificates import make_certificate
-from benchmarks.far_services import far_services
-from benchmarks.figures import peers
-from benchmarks.pipeline import claim_record, handle
-from benchmarks.stand import Stand
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.private_apis.botocore_fixes import read_ca_bundle_once
 from claim_check.settings import ConsumerSettings
+from tests.support.benchmark_code import Stand, claim_record, far_services, handle, make_certificate, peers
 from tests.support.programs import needs
 
 pytestmark = [pytest.mark.integration, needs("openssl")]

@@ -12,7 +12,7 @@ from importlib.machinery import SourceFileLoader
 import pytest
 
 from claim_check.private_apis.import_hooks import when_imported
-from demo.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

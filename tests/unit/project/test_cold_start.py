@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from benchmarks.stand import Stand
 from claim_check.settings import ConsumerSettings, ProducerSettings
+from tests.support.benchmark_code import Stand
 
 pytestmark = pytest.mark.slow
 

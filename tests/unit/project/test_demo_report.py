@@ -13,10 +13,9 @@ import pytest
 from rich.console import Console
 from typer.testing import CliRunner, Result
 
-import demo.__main__ as command
 from claim_check_ops.shell import terminal
-from demo.scenario import Row, Scenario, Step
-from demo.timeline import Segment, parse, path
+from tests.support.demo_code import Row, Scenario, Segment, Step, parse, path
+from tests.support.demo_code import demo_main as command
 
 SENT = 1_782_900_000.0
 PAYLOAD, KEY, URL = "very secret content", "payloads/tenants/t-1/abc", "https://bucket.example/x?X-Amz-Signature=1"

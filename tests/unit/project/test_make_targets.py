@@ -13,12 +13,12 @@ import pytest
 import typer
 from rich.console import Console
 
-import demo.__main__ as command
 from claim_check_ops.local import EmbeddedAwsError
 from claim_check_ops.local.isolation import isolated
 from tests.aws import report
 from tests.aws.account import Account, Rejected, confirmed_account
 from tests.aws.runner import FAILED, Result
+from tests.support.demo_code import demo_main as command
 from tests.support.pages import ROOT
 
 # --- make setup -------------------------------------------------------------------------------------------------------

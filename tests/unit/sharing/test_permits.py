@@ -20,13 +20,13 @@ from claim_check.runtime import Deadline
 from claim_check.settings import ConsumerSettings
 from claim_check.sharing.permits import Permits
 from claim_check.spec.limits import MIB, SMALL_PAYLOAD_BYTES
-from demo.waiting import wait_until
 from tests.support.harness import (
     Fakes,
     documents,
     settings,
 )
 from tests.support.protocol_handlers import ignoring
+from tests.support.waiting import wait_until
 from tests.support.worker_world import Gate, run_out_of_time
 
 

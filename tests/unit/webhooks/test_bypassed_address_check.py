@@ -7,7 +7,7 @@ import pytest
 
 from claim_check.errors import Unavailable
 from claim_check.webhooks import https
-from demo.https_server import https_server
+from tests.support.demo_code import https_server
 
 
 @pytest.fixture(autouse=True)

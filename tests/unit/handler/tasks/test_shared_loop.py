@@ -16,10 +16,10 @@ from claim_check.handler.tasks import shared_loop
 from claim_check.payloads.download import Download
 from claim_check.runtime import blocking_call
 from claim_check.testing import run
-from demo.waiting import wait_until
 from tests.support.async_handlers import in_a_worker, in_the_test_kit, installed_library, on_threads
 from tests.support.forks import FORKS_WITH_THREADS, in_child
 from tests.support.harness import Fakes
+from tests.support.waiting import wait_until
 from tests.support.worker_world import PATIENCE_SECONDS
 
 ITEMS = Table("items", partition_key="id")

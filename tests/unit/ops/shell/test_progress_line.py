@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from demo.waiting import wait_until
 from tests.support.programs import needs
 from tests.support.screen import CLI, Screen
 from tests.support.scripted_aws import scripted_aws
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("tmux"), pytest.mark.integration]
 slow = pytest.mark.slow
