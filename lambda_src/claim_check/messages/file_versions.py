@@ -40,7 +40,7 @@ class _Mark(NamedTuple):
 class _SharedFile:
     newest: _Mark | None = None
     had_writer: bool = False
-    """Whether two events saw the same content while this process had the file open for writing."""
+    """Whether the last two events saw the same content while this process had the file open for writing."""
 
 
 _SHARED_FILES: Final[WeakValueDictionary[Hashable, _SharedFile]] = WeakValueDictionary()
@@ -58,11 +58,8 @@ class SeenFile:
         self._mark = _mark_of(payload)
         self._shared = _SharedFile()
         if self._mark is not None:
-            identity = _identity_of(payload)
-            self._shared = _SHARED_FILES.setdefault(identity, self._shared)
-            if self._shared.newest == self._mark and isinstance(identity, Path) and not self._shared.had_writer:
-                with suppress(OSError):  # an open file's name may have been removed
-                    self._shared.had_writer = bool(is_open_for_writing(identity.stat()))
+            self._shared = _SHARED_FILES.setdefault(_identity_of(payload), self._shared)
+            self._shared.had_writer = self._shared.newest == self._mark and _has_writer(payload)
             self._shared.newest = self._mark
 
     def has_changed(self) -> bool:
@@ -100,6 +97,14 @@ def is_open_for_writing(file: os.stat_result) -> bool | None:
             is_same_file = os.path.samestat(os.fstat(descriptor), file)
             if is_same_file and fcntl.fcntl(descriptor, fcntl.F_GETFL) & (os.O_WRONLY | os.O_RDWR):
                 return True
+    return False
+
+
+def _has_writer(payload: object) -> bool:
+    file = _innermost(payload)
+    with suppress(OSError):  # the file has just been removed
+        if isinstance(file, Path | io.FileIO):
+            return bool(is_open_for_writing(file.stat() if isinstance(file, Path) else os.fstat(file.fileno())))
     return False
 
 

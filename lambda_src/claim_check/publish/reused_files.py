@@ -24,7 +24,8 @@ def require_own_content(event: Event) -> None:
             "its file or buffer was overwritten for another event",
             limit="content that stays unchanged until the event is published or staged",
             fix="give each event its own file, pass the content as bytes, or publish or stage each event before you "
-            "write the next one's content",
+            "write the next one's content. If the events are meant to share one content, write and flush it before you "
+            "create them",
         )
 
 

@@ -139,8 +139,24 @@ def test_a_list_of_events_that_were_created_before_each_flush_gives_none_the_con
     assert last.payload.body == "[1]"
 
 
-def test_events_can_share_a_file_that_is_written_after_they_were_created(producer, path):
-    path.touch()
+def test_events_that_reuse_an_unflushed_temporary_file_never_get_each_others_content(producer):
+    with tempfile.TemporaryFile() as file:
+        events = []
+        for content in (b"[0]", b"[1]"):
+            file.seek(0)
+            file.truncate()
+            file.write(content)
+            events.append(event_of(file))
+        file.seek(0)
+        overwritten, last = results_of(producer, events)
+    assert "overwritten for another event" in str(overwritten.error)
+    assert last.payload.body == "[1]"
+
+
+@pytest.mark.parametrize("earlier_events", [0, 2])
+def test_events_can_share_a_file_that_is_written_after_they_were_created(producer, path, earlier_events):
+    with path.open("wb"):
+        _still_referenced = [event_of(path) for _ in range(earlier_events)]
     events = [event_of(path), event_of(path)]
     path.write_bytes(b"[1]")
     assert [result.payload.body for result in producer.publish_batch(events)] == ["[1]", "[1]"]
