@@ -69,7 +69,7 @@ def row_facts(row: InboxRow, *, now: float) -> dict[str, object]:
     facts = {
         "event": row.message_id,
         "state": state,
-        "reason": None if is_skipped else row.last_code,
+        "reason": None if is_skipped else row.display.code,
         "note" if is_skipped else "details": redacted(row),
         "attempts": row.attempts_made,
         "redrives": row.redriven,
