@@ -193,8 +193,7 @@ def test_estimate_is_within_ten_percent_of_measured_usage(work, clients, monkeyp
 
 
 PUBLISH = """
-from benchmarks.orders import order_event
-from benchmarks.pipeline import Pipeline
+from tests.support.benchmark_code import Pipeline, order_event
 from claim_check.aws.session import Clients
 producer = Pipeline.make(Clients(), "logs").producer()
 for seed in range(40):
