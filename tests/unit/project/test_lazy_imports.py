@@ -41,12 +41,13 @@ print("done")
 LIBRARY = ("", ".foreign", ".inbox", ".ingest", ".outbox", ".payloads", ".reconciliation", ".testing", ".webhooks")
 
 IMPORT_ALL = """
-import importlib, pathlib, claim_check
+import importlib, pathlib, typing, claim_check
 root = pathlib.Path(claim_check.__file__).parent
 for file in sorted(root.rglob("*.py")):
     name = ".".join(file.relative_to(root).with_suffix("").parts).removesuffix("__init__").rstrip(".")
     try:
-        importlib.import_module(f".{name}", "claim_check")
+        module = importlib.import_module(f".{name}", "claim_check")
+        [alias.__value__ for alias in vars(module).values() if isinstance(alias, typing.TypeAliasType)]
     except ImportError as error:
         print(name.partition(".")[0] if name.startswith("sql") else name)
 """
