@@ -17,14 +17,14 @@ SOURCES = ("constructs", "lambda_src", "ops")
 CHANGED = "claim_check/spec/limits.py"
 LEFTOVERS = (
     f"build/lib/{CHANGED}",
-    "build/lib/claim_check_cdk/leftover.py",
-    "constructs/claim_check_cdk/leftover/__pycache__/module.pyc",
-    "docs/__pycache__/leftover.pyc",
-    "docs/examples/typescript/dist/leftover.js",
-    "docs/examples/worker/.build/leftover.py",
-    "docs/examples/worker/cdk.out/leftover.json",
-    "lambda_src/claim_check/.env.leftover",
-    "ops/claim_check_ops/project/cdk.out/leftover.json",
+    "build/lib/claim_check_cdk/debris.py",
+    "constructs/claim_check_cdk/debris/__pycache__/module.pyc",
+    "docs/__pycache__/debris.pyc",
+    "docs/examples/typescript/dist/debris.js",
+    "docs/examples/worker/.build/debris.py",
+    "docs/examples/worker/cdk.out/debris.json",
+    "lambda_src/claim_check/.env.debris",
+    "ops/claim_check_ops/project/cdk.out/debris.json",
 )
 OFFLINE = "--no-index --no-build-isolation"
 
@@ -57,7 +57,7 @@ def source_names():
 def assert_wheel_is_current(folder):
     (wheel,) = folder.rglob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
-        assert [name for name in archive.namelist() if "leftover" in name] == []
+        assert [name for name in archive.namelist() if "debris" in name] == []
         assert {name for name in archive.namelist() if ".dist-info/" not in name} == source_names()
         assert archive.read(CHANGED) == (ROOT / "lambda_src" / CHANGED).read_bytes()
 
@@ -71,7 +71,7 @@ def test_wheel_has_only_current_files(clone, command):
 @pytest.mark.parametrize("command", ["pip install --no-compile", "uv pip install"])
 def test_installation_and_its_new_project_have_only_current_files(clone, command):
     run(clone, f"{command} {OFFLINE} --no-deps --target installed .")
-    assert list((clone / "installed").rglob("leftover*")) == []
+    assert list((clone / "installed").rglob("debris*")) == []
     run(clone, "claim_check_ops init invoices", PYTHONPATH=str(clone / "installed"))
     assert_wheel_is_current(clone / "invoices")
 
@@ -97,5 +97,5 @@ def test_source_distribution_has_only_current_files(clone):
     run(clone, f"uv build {OFFLINE}")
     (source,) = (clone / "dist").glob("*.tar.gz")
     with tarfile.open(source) as archive:
-        assert [name for name in archive.getnames() if "leftover" in name] == []
+        assert [name for name in archive.getnames() if "debris" in name] == []
     assert_wheel_is_current(clone / "dist")
