@@ -39,6 +39,30 @@ def reject_other_websites(gateway: Any) -> None:
     gateway.app = serve_local_origins
 
 
+def check_presigned_signatures(s3: Any) -> None:
+    """Reject a request that differs from its presigned URL, which MiniStack does only if IAM is enforced."""
+    check_form_and_expiry = s3._verify_presigned_sigv4
+
+    def verify(method: str, path: str, headers: dict[str, str], query: dict[str, Any]) -> Any:
+        def parameter(name: str) -> str:
+            return str(s3._qp(query, f"X-Amz-{name}", ""))
+
+        error = check_form_and_expiry(method, path, headers, query)
+        if error or not parameter("Signature") or parameter("Algorithm") != "AWS4-HMAC-SHA256":
+            return error
+        key, *scope, _ = parameter("Credential").split("/")
+        credential = s3.resolve_credential(key, s3.get_account_id())
+        if isinstance(credential, s3.CredentialResolutionError):  # without IAM, any key is accepted
+            return None
+        request = s3.build_canonical_request(method, path, headers, query, parameter("SignedHeaders"))
+        signed = s3.build_string_to_sign(parameter("Date"), *scope, request)
+        if s3.calculate_signature(credential.secret_access_key, *scope, signed) == parameter("Signature"):
+            return None
+        return s3._error("SignatureDoesNotMatch", "The request differs from the one that was signed.", 403, path)
+
+    s3._verify_presigned_sigv4 = verify
+
+
 def add_event_versions(s3: Any, eventbridge: Any) -> None:
     """Add ``version-id`` to the EventBridge events of a versioned bucket, as AWS does."""
     version_of_event = ContextVar[str | None]("version_of_event", default=None)
