@@ -17,7 +17,7 @@ EXAMPLE = Path(__file__).parents[5] / "docs" / "examples" / "worker"
 PROGRAM = """
 import faulthandler, multiprocessing, os, runpy, signal, sys, threading, types
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
-from claim_check.aws import wiring
+from claim_check.worker import wiring
 from claim_check.errors import DeadlineExceeded, InvalidSetting, ReceiveRefused
 from claim_check_ops.shell import process
 from claim_check_ops.__main__ import main
