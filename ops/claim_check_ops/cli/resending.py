@@ -17,7 +17,7 @@ from claim_check_ops.operations.dlq.report import Report, Stayed
 from claim_check_ops.operations.dlq.sending import OnProgress
 from claim_check_ops.operations.dlq.summaries import PARTICIPLES, by_cause, estimate_in_words, report_lines
 from claim_check_ops.operations.dlq.views import Verb
-from claim_check_ops.operations.events.dead_letters import without_values
+from claim_check_ops.operations.events.redaction import without_values
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.text import common_text, counted, format_size
 

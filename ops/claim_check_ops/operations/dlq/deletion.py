@@ -31,7 +31,8 @@ from claim_check_ops.operations.dlq.selecting import (
 from claim_check_ops.operations.dlq.uploads import is_by_name
 from claim_check_ops.operations.dlq.views import Document
 from claim_check_ops.operations.events.advice import committed_items, what_stays
-from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.inspector import PARALLEL
 from claim_check_ops.operations.events.row_views import deletion_note
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell.suggestions import suggest

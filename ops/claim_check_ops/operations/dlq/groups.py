@@ -15,7 +15,8 @@ from claim_check_ops.operations.dlq.uploads import is_by_name
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, Document, days_left, files_of
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.advice import LOADED_TWICE, UPLOAD_AGAIN, committed_items
-from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.redaction import without_values
 from claim_check_ops.shell.text import common_text, iso
 
 _EXAMPLES: Final = 10

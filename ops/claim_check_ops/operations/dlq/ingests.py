@@ -13,13 +13,10 @@ from claim_check.messages.delivery import Delivery
 from claim_check.payloads.objects import ObjectReader
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.settings import ConsumerSettings, IngestSettings
-from claim_check_ops.operations.events.dead_letters import (
-    UNTRACED,
-    DeadLetteredMessage,
-    Origins,
-    PayloadCheck,
-    without_frames,
-)
+from claim_check_ops.operations.events.dead_letters import UNTRACED, DeadLetteredMessage
+from claim_check_ops.operations.events.inspector import without_frames
+from claim_check_ops.operations.events.payload_checks import PayloadCheck
+from claim_check_ops.operations.events.source_queues import Origins
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

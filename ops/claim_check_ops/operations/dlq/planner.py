@@ -16,7 +16,8 @@ from claim_check_ops.discovery.former_retention import former_retention
 from claim_check_ops.operations.dlq import uploads
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.wording import PAYLOAD_ARCHIVED, ROW_EXPIRED, Why, public_code
-from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck, PayloadState
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.payload_checks import PayloadCheck, PayloadState
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import Queue, find_queue, location
 

@@ -36,7 +36,9 @@ from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
 from claim_check_ops.operations.dlq.ingests import NoRows, NotificationInspector, queue_settings
 from claim_check_ops.operations.dlq.role import ConsumerRole
 from claim_check_ops.operations.events.advice import ONLY_HERE
-from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, MessageInspector, Origins
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.inspector import PARALLEL, MessageInspector
+from claim_check_ops.operations.events.source_queues import Origins
 from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest
 

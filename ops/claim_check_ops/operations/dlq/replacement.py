@@ -66,7 +66,8 @@ from claim_check_ops.operations.dlq.uploads import current_upload, dropped_origi
 from claim_check_ops.operations.dlq.wording import Caution, Obstacle, Order
 from claim_check_ops.operations.events.advice import committed_items, how_to_finish
 from claim_check_ops.operations.events.attempts import Baseline, has_failed_since
-from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, redacted
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.redaction import redacted
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest

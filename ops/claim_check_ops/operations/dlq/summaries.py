@@ -13,7 +13,8 @@ from claim_check_ops.operations.dlq.redrive import Estimate
 from claim_check_ops.operations.dlq.report import Report, Stayed
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Verb, other_queues_left_out
 from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, LOAD_GIVEN_UP, NEWER_UPLOAD, REPLACED, ROW_EXPIRED
-from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, without_values
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.redaction import without_values
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import common_text, counted, format_duration, format_size
 

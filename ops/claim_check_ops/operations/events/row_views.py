@@ -12,7 +12,7 @@ from claim_check.messages.envelope_codec import decode
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.object_keys import key_hash
 from claim_check_ops.operations.events.advice import committed_items
-from claim_check_ops.operations.events.dead_letters import redacted
+from claim_check_ops.operations.events.redaction import redacted
 from claim_check_ops.shell.text import camel_case, format_size, iso, operator, printable
 
 _DELETION: Final = re.compile(r"deleted by \S+ at (?P<time>[\d-]+T[\d:]+Z): ")

@@ -32,8 +32,9 @@ from claim_check_ops.operations.dlq.report import Moved
 from claim_check_ops.operations.dlq.sending import Redrive
 from claim_check_ops.operations.dlq.wording import NEWER_UPLOAD, SHORT_LIVED, SIZE_DIFFERS, Why
 from claim_check_ops.operations.events.advice import how_to_finish, how_to_republish
-from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, PayloadCheck
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.lookup import END_OF_TIME, tenant_of
+from claim_check_ops.operations.events.payload_checks import PayloadCheck
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import get_queue

@@ -9,7 +9,7 @@ from typing import Final
 
 from claim_check.errors import ErrorCode
 from claim_check.inbox import InboxRow
-from claim_check_ops.operations.events.dead_letters import QUOTED, redacted
+from claim_check_ops.operations.events.redaction import QUOTED, redacted
 from claim_check_ops.operations.status.model import Cause
 from claim_check_ops.shell.text import common_text
 lazy from claim_check.outbox.rows import OutboxRow

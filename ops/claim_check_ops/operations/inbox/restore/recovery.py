@@ -19,7 +19,9 @@ from claim_check_ops.operations.dlq import uploads
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.advice import how_to_finish
-from claim_check_ops.operations.events.dead_letters import PARALLEL, DeadLetteredMessage, PayloadCheck
+from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.operations.events.inspector import PARALLEL
+from claim_check_ops.operations.events.payload_checks import PayloadCheck
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.operations.inbox.restore.former import InboxComparison, MissingEvents
 from claim_check_ops.operations.inbox.restore.outboxes import (

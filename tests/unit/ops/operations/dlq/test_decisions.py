@@ -18,7 +18,7 @@ from claim_check_ops.operations.dlq.order import out_of_order, with_waiting_grou
 from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.operations.dlq.queue import Sample
 from claim_check_ops.operations.dlq.wording import Why
-from claim_check_ops.operations.events.dead_letters import PayloadCheck
+from claim_check_ops.operations.events.payload_checks import PayloadCheck
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.notes import Note
 from tests.support.dlq_world import ARN, DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld

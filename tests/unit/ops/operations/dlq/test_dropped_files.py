@@ -18,8 +18,8 @@ from claim_check_ops.operations.dlq.ingests import NotificationInspector
 from claim_check_ops.operations.dlq.views import files_of
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
-from claim_check_ops.operations.events.dead_letters import Origins
 from claim_check_ops.operations.events.selection import Selection
+from claim_check_ops.operations.events.source_queues import Origins
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, keep_file, notification
 from tests.support.harness import Sent

@@ -14,7 +14,7 @@ from claim_check.spec.object_keys import key_hash
 from claim_check.testing.clock import START
 from claim_check_ops.local import function_output
 from claim_check_ops.local.commands import deployed_lines
-from claim_check_ops.operations.events.dead_letters import redacted
+from claim_check_ops.operations.events.redaction import redacted
 from claim_check_ops.operations.events.row_views import row_document
 from claim_check_ops.operations.status.model import Cause
 from tests.support.dlq_command import Command
