@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from claim_check_cdk import InvalidSettingsError
+from tests.releases.released_code import files_at
 from tests.releases.resources import stateful_resources
 from tests.support.pages import DOCS, ROOT
 from tests.support.templates import call_app, run_app
@@ -31,7 +32,9 @@ EXPIRY_DAYS_IN_0_1 = {
 
 
 def follow_the_steps(stacks):
-    steps = (DOCS / "deploy" / "upgrade.md").read_text(encoding="utf-8").partition("## Start from 0.1")[2]
+    page = (DOCS / "deploy" / "upgrade.md").read_text(encoding="utf-8")
+    commit, path = re.search(r"^git show (\w+):(\S+)$", page, re.MULTILINE).groups()
+    steps = (files_at(commit, path) / path).read_text(encoding="utf-8").partition("## Start from 0.1")[2]
     (addition,) = re.findall(r"^    ```python\n(.*?)^    ```$", steps, re.DOTALL | re.MULTILINE)
     with (stacks / "documents_stack.py").open("a", encoding="utf-8") as file:
         file.write(textwrap.indent(textwrap.dedent(addition), " " * 8))
