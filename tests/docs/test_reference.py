@@ -81,9 +81,14 @@ def test_the_index_has_each_signature_with_its_first_sentence() -> None:
     assert "log_tracebacks=False" in under("S3Ingest", "constructs.md")
 
 
-def test_the_index_has_each_commands_options_and_source() -> None:
+def test_the_index_describes_a_shared_method_once_and_names_it_elsewhere() -> None:
+    assert "[`PayloadBucket`](#payloadbucket): `retain_for`" in under("InboxTable", "constructs.md")
+    assert (REFERENCE / "constructs.md").read_text(encoding="utf-8").count("\n`retain_for(") == 1
+
+
+def test_the_index_has_each_commands_purpose_and_source() -> None:
     redrive = under("`claim-check dlq redrive`", "commands.md")
-    assert "`--dry-run/--go`" in redrive
+    assert redrive.startswith("Redrive dead-lettered messages")
     assert "[Source](../../ops/claim_check_ops/cli/dlq" in redrive
 
 
