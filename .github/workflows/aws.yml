@@ -1,3 +1,9 @@
+# To run this workflow:
+#
+# 1. Create an environment named `aws`, limited to the branches that you trust, with the secrets AWS_ACCOUNT and
+#    AWS_ROLE_ARN.
+# 2. Let the role trust GitHub's OIDC provider, for that environment's subject only.
+# 3. Start the workflow. After a failure, approve its `clean-up` job too if the environment requires it.
 name: AWS
 
 # Only on request. A pull request must never get these credentials.

@@ -8,7 +8,10 @@ from claim_check.errors import ERROR_CODES, ErrorCode
 METRIC_NAMESPACE: Final = "ClaimCheck"
 
 METRIC_DIMENSION: Final = "service"
-"""The only dimension of every metric. Its value is `claim_check.settings.TelemetrySettings.service`."""
+"""The only dimension of every metric. Its value is `claim_check.settings.TelemetrySettings.service`.
+
+With one dimension, alarms, dashboards, and functions have just one string to agree on.
+"""
 
 
 class Metric:

@@ -7,7 +7,9 @@ from collections.abc import Callable
 class PerProcess[Value]:
     """A value that a forked process must not inherit, such as connections, threads, a lock, or unreported metrics.
 
-    See docs/internals/decisions.md#each-process-has-its-own-state.
+    A forked process creates the value again. It notices the fork by its process ID, because servers that fork from C,
+    such as uWSGI, may not run Python's fork hooks. The child never closes the parent's value, since closing takes
+    locks that another thread may have held at the fork.
     """
 
     def __init__(self, make: Callable[[], Value]) -> None:

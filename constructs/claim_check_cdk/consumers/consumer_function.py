@@ -114,8 +114,9 @@ def set_environment(
 def allow_loop_if_granted(function: lambda_.IFunction, queue: sqs.IQueue) -> None:
     """Turn off Lambda's loop detection if the function has permission to send to the queue that it reads.
 
-    Lambda would otherwise stop such a handler after about 16 rounds. A ``RecursiveLoop`` that the app sets is kept. See
-    docs/internals/decisions.md#a-function-that-may-publish-to-its-own-queue-allows-recursive-invocations.
+    Lambda would otherwise stop such a handler after about 16 rounds. A consumer has no other use for that permission,
+    so the grant is taken as intent. An aspect reads the role's policies, because the grant can be made in several ways,
+    and at any time. A ``RecursiveLoop`` that the app sets is kept.
     """
     resource = function.node.default_child
     if isinstance(resource, lambda_.CfnFunction):

@@ -266,7 +266,9 @@ def _pipeline_options(construct_id: str, given: WebhookProps) -> WebhookProps:
         options["content_types"] = {*content_types, "application/json"}  # the type of the per-endpoint messages
     if not given.get("provisioned_pollers") and not given.get("store"):
         options.setdefault("max_concurrency", 20)  # each call to an unresponsive endpoint takes 10 seconds
-    # See docs/internals/decisions.md#the-webhook-function-allows-recursive-invocations.
+    # The function sends one message per endpoint to its own queue, and Lambda stops such chains after about 16 steps.
+    # Batches mix these messages with new events, so Lambda's count could keep growing. A real loop is impossible,
+    # because an endpoint's message never produces another one.
     options["function_options"] = {
         "recursive_loop": lambda_.RecursiveLoop.ALLOW,
         **(given.get("function_options") or {}),

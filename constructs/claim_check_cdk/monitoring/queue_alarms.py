@@ -42,6 +42,7 @@ _MESSAGES: Final = {
 
 _IN_FLIGHT: Final = SQS_MAX_IN_FLIGHT * 4 // 5
 
+# SQS's own metrics are free, whereas a heartbeat from each worker would need writes and permissions.
 _CONSUMER_STOPPED: Final = Rule(
     metric="IF(received + hidden > 0, 0, visible)",
     operands={**_MESSAGES, "received": Operand("NumberOfMessagesReceived")},

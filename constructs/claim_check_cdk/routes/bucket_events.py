@@ -1,6 +1,13 @@
 """Routes a bucket's "Object Created" events to a pipeline's queue.
 
-See `docs/internals/decisions.md#partner-files-arrive-through-eventbridge`.
+The events go through an EventBridge rule, which works for every bucket. A direct notification would be a circular
+dependency whenever the bucket has no fixed name, and S3 rejects filters that overlap with another destination's. A
+custom resource turns EventBridge on, because CloudFormation's own property would delete the notifications that others
+have added.
+
+A filter can move from one rule to another. To lose no event, CloudFormation must update the queue policy before the
+rules, so the policy matches their generated names instead of referring to them. An execution role would avoid that, but
+AWS has advised against one for SQS targets.
 """
 
 from typing import Final
@@ -65,8 +72,8 @@ def _refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
     """Import a bucket by name instead of using a cross-stack reference, where possible.
 
     The bucket must have an explicit name, and be in another stack with the same stage, account, and Region as
-    ``scope``. Any other bucket is returned unchanged. A reference could cause a circular dependency: see
-    `docs/internals/decisions.md#queue-policies-name-the-bucket-by-text`.
+    ``scope``. Any other bucket is returned unchanged. A reference could cause a circular dependency, because
+    the bucket's stack may use the pipeline.
     """
     cfn = bucket.node.default_child
     stack = top_level_stack(scope)

@@ -104,7 +104,11 @@ def decide(error: Exception, history: History, jitter: float) -> Decision:
 
 
 def _is_final(error: Exception, history: History) -> bool:
-    """``retry_for`` extends ``max_attempts``. It extends an error's own lower limit only for `AccessDenied`."""
+    """Return whether to give up now, rather than at the next delivery, which could be 15 minutes away.
+
+    ``retry_for`` extends ``max_attempts``. It extends an error's own lower limit only for `AccessDenied`, because IAM
+    changes take a moment. Treating a denial as an outage would hide a wrong policy.
+    """
     if is_permanent(error):
         return True
     if is_refunded(error):

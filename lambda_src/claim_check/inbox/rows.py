@@ -60,7 +60,7 @@ POSITION_MARK: Final = "@"
 DIGEST_MARK: Final = "~"
 """The fingerprint of a partly loaded event ends with ``~digest@loops/items``, or with just ``@loops/items``.
 
-See docs/internals/decisions.md#the-position-of-a-load-is-part-of-the-fingerprint.
+A separate attribute would need a second reader, and a change to the policies that list readable attributes.
 """
 
 

@@ -124,8 +124,7 @@ def _patient(pool: Any, seconds: float) -> Any:
 def connect_per_process(client: Any) -> None:
     """Make a new client open separate connections in each process that uses it. It keeps its event hooks.
 
-    Two processes that share a connection read each other's responses, so a rejected message can look accepted. See
-    docs/internals/decisions.md#each-process-has-its-own-state.
+    Two processes that share a connection read each other's responses, so a rejected message can look accepted.
     """
     set_aside = PerProcess(partial(_set_connections_aside, client))
 

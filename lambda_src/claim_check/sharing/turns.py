@@ -16,8 +16,13 @@ stuck in one, and needs the turn after its first.
 Turns only save work. The database still decides every conflict, so any turn can be cut short or skipped. Times are
 real, even if the runtime has a fake clock, because a message waits for other threads.
 
-See docs/internals/decisions.md#after-a-conflict-messages-take-turns. Tested in tests/unit/sharing/test_turns.py and
-tests/guarantees/faults/test_turns.py.
+Simpler ways don't work. Random delays don't separate long transactions: the losers are back before the winner has
+finished, and PostgreSQL ends only a deadlock or two each second. A short ``lock_timeout`` would need no extra
+connection, but a stored procedure's ``EXCEPTION WHEN OTHERS`` would swallow it, and skip a good row. If a message
+that's alone gave way after any wait, handlers that merely queue for a row would keep canceling each other. DynamoDB
+gets no lock between processes, because every message would pay for it.
+
+Tested in tests/unit/sharing/test_turns.py and tests/guarantees/faults/test_turns.py.
 """
 
 import math

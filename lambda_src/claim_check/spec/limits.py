@@ -143,7 +143,10 @@ UNCONFIRMED_SECONDS: Final = 7 * 86_400
 """How long a direct upload is kept if it's never confirmed."""
 
 UPLOAD_CONFIRM_MARGIN_SECONDS: Final = 3600
-"""A direct upload can't be confirmed this close to the end of its retention, because S3 may be about to delete it."""
+"""A direct upload can't be confirmed this close to the end of its retention, because S3 may be about to delete it.
+
+S3 doesn't check the ``state=unconfirmed`` tag again when it deletes.
+"""
 
 UPLOAD_CONFIRM_SECONDS: Final = UNCONFIRMED_SECONDS - UPLOAD_CONFIRM_MARGIN_SECONDS
 """The maximum age of a direct upload at the time it's confirmed."""

@@ -109,7 +109,10 @@ LARGEST_OF_BATCH: Final = frozenset(
         Metric.OUTBOX_FAILED,
     }
 )
-"""Metrics that report the maximum of the values recorded in a batch."""
+"""Metrics that report the maximum of the values recorded in a batch.
+
+A batch emits one value for each metric, because the embedded metric format allows only 100.
+"""
 
 SMALLEST_OF_BATCH: Final = frozenset({Metric.PAYLOAD_RETENTION_LEFT, Metric.DEAD_LETTER_RETENTION_LEFT})
 """Metrics that report the minimum of the values recorded in a batch. Metrics in neither set report the sum."""

@@ -82,7 +82,10 @@ DRAIN_SECONDS: Final = 5
 """How long a message that may crash the process waits for running handlers to finish before it starts anyway."""
 
 ISOLATION_SECONDS: Final = 10
-"""How long messages that may crash the process can keep others from starting, including `DRAIN_SECONDS`."""
+"""How long messages that may crash the process can keep others from starting, including `DRAIN_SECONDS`.
+
+It's brief because handlers can run for hours, and a later crash costs other messages only one attempt.
+"""
 
 
 @dataclass(frozen=True, slots=True)
