@@ -46,6 +46,12 @@ def test_the_readme_gives_the_correct_number_of_days_for_the_default_payload_ret
     assert re.findall(r"with one redrive: \*\*(\d+) days\*\*", TEXT) == [days]
 
 
+def test_the_readme_gives_the_idle_cost_of_the_generated_table() -> None:
+    costs = (DOCS / "deploy" / "cost-and-scale.md").read_text(encoding="utf-8")
+    (computed,) = re.findall(r"One default `ClaimCheckPipeline` .*\*\*([\d.]+)\*\*", costs)
+    assert re.findall(r"([\d.]+) USD a month", TEXT) == [computed]
+
+
 def test_the_fifo_argument_creates_a_fifo_queue_and_its_dlq() -> None:
     (argument,) = re.findall(r"Pass `fifo=(.*?)`", TEXT)
     stack = cdk.Stack(cdk.App(context={"aws:cdk:bundling-stacks": []}), "Sales")
@@ -73,8 +79,8 @@ def test_a_test_can_import_the_handler_with_the_conftest(tmp_path: Path) -> None
 @pytest.mark.slow
 def test_the_example_runs_as_shown_from_an_empty_folder(tmp_path: Path) -> None:
     shown = [block.text for block in blocks() if block.page == PAGE]
-    start = next(index for index, text in enumerate(shown) if "def handle(" in text)
-    handler, app, first_shell, second_shell, publisher = shown[start : start + 5]
+    start = next(index for index, text in enumerate(shown) if "Producer.from_stack(" in text)
+    publisher, handler, app, first_shell, second_shell = shown[start : start + 5]
     project, log = tmp_path / "project", tmp_path / "first shell"
     (project / "sales").mkdir(parents=True)
     for name, text in {"sales/handler.py": handler, "app.py": app, "publish.py": publisher}.items():

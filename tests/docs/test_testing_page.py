@@ -1,4 +1,4 @@
-"""The checks that the guide to testing recommends catch the mistakes that it names."""
+"""The checks that the pages on testing and on CI recommend catch the mistakes that they name."""
 
 import os
 import re
@@ -15,7 +15,7 @@ from claim_check.testing import run
 from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.cli.init import PROJECT
 from tests.support.examples import load
-from tests.support.pages import DOCS, ROOT, prose
+from tests.support.pages import DOCS, ROOT, blocks, prose
 from tests.support.templates import HANDLER, PACKAGE, findings, make_stack, resources, unbundled_stack
 
 APP_WITH_A_STAGE = """
@@ -44,6 +44,12 @@ def test_a_new_projects_workflow_reports_the_findings_of_a_stack_in_a_stage(tmp_
     assert done.returncode == 1
 
 
+def test_the_page_on_ci_shows_the_commands_of_a_new_projects_workflow():
+    workflow = (PROJECT / ".github" / "workflows" / "test.yml").read_text()
+    first = next(block for block in blocks() if block.page == DOCS / "deploy" / "ci.md")
+    assert first.text.splitlines() == re.findall(r"- run: (.+)", workflow)
+
+
 def test_the_stack_test_fails_for_a_finding_that_is_only_a_warning(monkeypatch):
     example = load("quickstart/test_stack.py")
     create = example.ClaimCheckPipeline
@@ -68,7 +74,7 @@ def test_wrapping_a_pipeline_as_default_keeps_its_data_but_renames_every_alarm()
         assert resources(after, kind) == resources(before, kind) != {}
     old, new = resources(before, "AWS::CloudWatch::Alarm"), resources(after, "AWS::CloudWatch::Alarm")
     assert {new[alarm]["AlarmName"] == old[alarm]["AlarmName"] for alarm in old} == {False}
-    assert "every alarm is renamed, and so replaced" in prose(DOCS / "guides" / "testing.md")
+    assert "every alarm is renamed, and so replaced" in prose(DOCS / "deploy" / "ci.md")
 
 
 def test_an_early_return_skips_only_its_item_with_or_without_interruptions():
