@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from claim_check import RetryLater
+from claim_check.spec.backoff import Backoff
 from tests.support.effort import EVERYTHING, effort
 from tests.support.pages import DOCS
 from tests.support.paging import apps, causes
@@ -199,6 +200,19 @@ BUSY_INCIDENTS = [
 """Run with one message a minute. Each alarm has its minute."""
 
 
+UNLUCKY = [
+    ("Your handler fails", 7, 0.75, (9, 16)),
+    ("Your handler fails, with a `retry_for` of one day", 8, 0.76, (18, 32)),
+    ("The database is down", 7, 0.35, (9, 16)),
+    ("Payloads are deleted", 7, 0.75, (9, 16)),
+]
+"""The rows whose delay depends on the backoff's jitter, with their latest page at one message a minute and one an hour.
+
+That page comes if a retry fails just too early to count as ``Failing``, and the later backoffs are as long as they can
+be. So each row has the number of backoffs before that retry, and their jitter.
+"""
+
+
 OUTAGES = [
     (apps.pipeline, causes.database_is_down, ["Failing", "WorkAge"]),
     (apps.ingest, causes.database_is_down, ["Failing", *OF_RECONCILIATION, "WorkAge"]),
@@ -262,6 +276,20 @@ def test_each_incident_triggers_the_expected_alarm_first_and_after_the_expected_
     account, monkeypatch, incident, traffic
 ):
     check(Scene(account, monkeypatch, incident.app), incident, traffic)
+
+
+@pytest.mark.parametrize("mode", [ONE_MESSAGE])
+@pytest.mark.parametrize("traffic", [0, 1])
+@pytest.mark.parametrize("row, early, jitter, latest", UNLUCKY)
+def test_the_unluckiest_backoffs_delay_a_page_until_its_latest_minute(
+    account, monkeypatch, *, row, early, jitter, latest, traffic
+):
+    (incident,) = (one for one in INCIDENTS if one.row == row)
+    delay = Backoff.delay
+    monkeypatch.setattr(Backoff, "delay", lambda self, count, _: delay(self, count, jitter if count <= early else 1))
+    scene = Scene(account, monkeypatch, incident.app)
+    for pages in run(scene, incident.cause, list(TRAFFIC)[traffic], latest[traffic] + 2, only=["Failing"]).values():
+        assert [page.minute for page in pages] == [latest[traffic]]
 
 
 @pytest.mark.parametrize("mode, traffic", in_both_modes(TRAFFIC))
@@ -411,7 +439,8 @@ def test_every_kind_of_failure_alarm_is_tested_with_a_simulated_incident():
 def test_the_monitoring_page_documents_the_tested_alarm_delays():
     page = (DOCS / "operate" / "monitoring.md").read_text(encoding="utf-8")
     rows = [line for line in page.splitlines() if line.startswith("| ") and "#alarm-" in line]
-    cells = [(one.row, one.alarm, *(f"{minutes} min" for minutes in one.minutes[:2])) for one in INCIDENTS if one.row]
+    latest = {one.row: one.minutes[:2] for one in INCIDENTS} | {row: minutes for row, *_, minutes in UNLUCKY}
+    cells = [(one.row, one.alarm, *(f"{minutes} min" for minutes in latest[one.row])) for one in INCIDENTS if one.row]
     cells.append(("Dead letters are left to expire", "DeadLettersExpiring", "7 days", "7 days"))
     assert rows == [
         f"| {incident} | [{alarm}](../runbook.md#alarm-{alarm.lower()}) | {busy} | {quiet} |"
