@@ -2,7 +2,7 @@
 
 The compressed bytes are stored as a string, with seven bits per character. This format is stored, so don't change it.
 
-See docs/internals/decisions.md#completed-rows-keep-their-message.
+`claim_check.inbox.kept_messages` says why a row keeps its message.
 """
 
 import math

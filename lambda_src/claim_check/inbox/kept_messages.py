@@ -1,13 +1,18 @@
 """The two forms in which an inbox row keeps its SQS message for operators.
 
 When the handler succeeds, the row keeps a *shortened* message, so that the event can be rerun. It leaves out the values
-that the row already has, so that the row for an S3 payload fits in one DynamoDB write unit.
+that the row already has, so that the row for an S3 payload fits in one DynamoDB write unit. The claim alone isn't
+enough, because handlers read other fields too. A limit below 2 KiB would rule out more reruns, and a higher one would
+add a write unit.
 
 When a message blocks its FIFO group, is dead-lettered, or is skipped, the row keeps a compressed *copy* of all of it.
 Operators can't always get such a message from SQS:
 
 - Receiving a blocking message would increase its receive count, and compete with the consumer for the group.
 - SQS deletes a dead-lettered message weeks before its payload expires.
+
+The copy goes into the row, so consumers need no write access to the bucket, and ``inbox skip`` remains one conditional
+write.
 """
 
 import binascii

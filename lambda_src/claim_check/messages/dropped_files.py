@@ -1,6 +1,10 @@
 """The event of a file that was uploaded to a ``load_from`` location. `claim_check.drops` receives such files.
 
 Whichever message announces a file, its tenant, event type, and event ID come from the object and the settings.
+
+A file counts as verified although its sender provides no SHA-256. S3 returns only the version or ETag that the event
+specifies, so a rerun reads the same bytes. The fingerprint omits the event type, because changing ``event_type`` must
+not turn a duplicate into a conflict.
 """
 
 import hashlib

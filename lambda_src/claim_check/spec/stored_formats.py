@@ -28,6 +28,8 @@ These formats only lack something, so the current decoder reads them without a c
     Up to 0.23    Inline payloads without fromBytes, taken as strings  messages.envelope_codec
     0.2           PostgreSQL schema 1, which lacks two indexes         sql.migrations
 
+A direct upload from 0.1 keeps its key only while its object exists, so a later repeat counts as a new event.
+
 A claim that arrives as a JSON string also keeps the fingerprint and the tenant that releases up to 0.3 stored for it.
 See `messages.payload_kinds.QuotedClaim` and `foreign.envelopes.QUOTED_TENANT`.
 

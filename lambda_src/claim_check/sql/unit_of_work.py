@@ -1,4 +1,9 @@
-"""Begins, commits, and cleans up the PostgreSQL transaction behind a ``tx``."""
+"""Begins, commits, and cleans up the PostgreSQL transaction behind a ``tx``.
+
+A frozen worker must not hold locks for 12 hours, so its ``idle_in_transaction_session_timeout`` equals the lease, and
+each heartbeat resets the timer. Ending the session from another worker would require an extra privilege, and behind a
+proxy it could end the wrong one.
+"""
 
 import math
 import os
