@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from claim_check.errors import Unavailable
-from claim_check.spec.limits import KIB
+from claim_check.spec.limits import KIB, MIB
 lazy from claim_check.payloads.objects import ByteStream
 
 MAX_RESUMES: Final = 3
@@ -18,6 +18,9 @@ MAX_RESUMES: Final = 3
 
 _CAREFUL_READ_BYTES: Final = 16 * KIB
 """The largest read after a broken connection. A failed read loses its data, so a large one might never succeed."""
+
+_CAREFUL_BYTES: Final = 8 * MIB
+"""How far the small reads go on after a break. They take several times the CPU, and gigabytes may remain."""
 
 
 class ResumingStream:
@@ -38,7 +41,7 @@ class ResumingStream:
         self._last = last
         self._open_range = open_range
         self._process = os.getpid()
-        self._has_broken = False
+        self._careful_until = 0
         self._closed = False
 
     def read(self, size: int, /) -> bytes:
@@ -46,7 +49,7 @@ class ResumingStream:
             try:
                 return self._read_body(size)
             except Unavailable:
-                self._has_broken = True
+                self._careful_until = self._position + _CAREFUL_BYTES
         for _ in range(MAX_RESUMES):
             if self._position > self._last:
                 return b""
@@ -54,7 +57,7 @@ class ResumingStream:
             try:
                 return self._read_body(size)
             except Unavailable as error:
-                self._has_broken = True
+                self._careful_until = self._position + _CAREFUL_BYTES
                 problem = error
         raise Unavailable(f"{problem}, and {MAX_RESUMES} requests for the rest returned nothing") from problem
 
@@ -64,7 +67,8 @@ class ResumingStream:
         self._close_body()
 
     def _read_body(self, size: int) -> bytes:
-        piece = self._body.read(min(size, _CAREFUL_READ_BYTES) if self._has_broken else size)
+        is_careful = self._position < self._careful_until
+        piece = self._body.read(min(size, _CAREFUL_READ_BYTES) if is_careful else size)
         self._position += len(piece)
         return piece
 

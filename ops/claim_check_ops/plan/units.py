@@ -3,10 +3,8 @@
 import math
 from typing import Final
 
-from claim_check.aws.s3 import ranges_from_bytes
 from claim_check.dynamodb.message_compression import WRITE_UNIT_BYTES
 from claim_check.inbox import KEPT_MESSAGE_BYTES
-from claim_check.payloads.ranges import RANGE_BYTES
 from claim_check.spec.limits import (
     DEFAULT_MULTIPART_THRESHOLD_BYTES,
     SQS_BILLING_CHUNK_BYTES,
@@ -65,10 +63,8 @@ def delayed_writes(work: Workload) -> float:
 
 
 def gets(work: Workload) -> float:
-    """Return the S3 GET requests per message. Of an invocation's concurrent reads, only one is split into ranges."""
-    is_split = work.object_bytes >= ranges_from_bytes(assumed.MEMORY_MIB)
-    ranges = math.ceil(work.object_bytes / RANGE_BYTES) if is_split else 1
-    return work.in_s3 * (1 + (ranges - 1) / work.side_by_side(work.batch))
+    """Return the S3 GET requests per message. A function of the default size doesn't read in ranges."""
+    return work.in_s3
 
 
 def queue_requests(work: Workload) -> float:

@@ -4,6 +4,7 @@ import gzip
 import hashlib
 import random
 import threading
+from contextlib import nullcontext
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import boto3
@@ -106,9 +107,15 @@ def test_a_download_that_breaks_repeatedly_is_resumed_to_the_end(bucket, objects
 
 @pytest.mark.parametrize(
     "memory_mib, length, requests",
-    [("1024", 12 * MIB, 2), ("1024", 12 * MIB - 1, 1), ("1023", 12 * MIB, 1), ("", 12 * MIB, 1), ("512", 64 * MIB, 8)],
+    [
+        ("1024", 12 * MIB, 2),
+        ("1024", 12 * MIB - 1, 1),
+        ("1023", 64 * MIB, 1),
+        ("", 64 * MIB - 1, 1),
+        ("", 64 * MIB, 8),
+    ],
 )
-def test_a_function_with_more_cpu_reads_smaller_objects_in_ranges(  # noqa: PLR0917 - three are fixtures
+def test_only_workers_and_larger_functions_read_in_ranges(  # noqa: PLR0917 - three are fixtures
     bucket, objects, monkeypatch, memory_mib, length, requests
 ):
     monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", memory_mib)
@@ -118,13 +125,39 @@ def test_a_function_with_more_cpu_reads_smaller_objects_in_ranges(  # noqa: PLR0
     assert len(bucket.requests) == requests
 
 
-def test_a_senders_file_keeps_its_one_request_because_the_handler_may_move_it_first(bucket, objects, monkeypatch):
-    monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", "1769")
-    bucket.content = bytes(12 * MIB)
+@pytest.mark.parametrize(
+    "memory_mib, length, requests",
+    [("1769", 64 * MIB - 1, 1), ("1024", 64 * MIB, 8), ("", 64 * MIB, 8), ("1023", 64 * MIB, 1)],
+)
+def test_a_senders_file_keeps_its_one_request_longer_because_the_handler_may_move_it_first(  # noqa: PLR0917 - as above
+    bucket, objects, monkeypatch, memory_mib, length, requests
+):
+    monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", memory_mib)
+    bucket.content = bytes(length)
     body = objects.open(bucket="bucket", key="acme/march.csv").body
     while body.read(MIB):
         pass
-    assert len(bucket.requests) == 1
+    assert len(bucket.requests) == requests
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_small_functions_one_long_request_is_resumed_and_verified(bucket, objects, monkeypatch, is_damaged):
+    monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", "512")
+    content = CONTENT * 32
+    bucket.content = content[: 30 * MIB] + b"?" + content[30 * MIB + 1 :] if is_damaged else content
+    bucket.cuts = [20 * MIB, 0, 20 * MIB, 0, 0, 20 * MIB, None]
+    with pytest.raises(ChecksumMismatch) if is_damaged else nullcontext(), opened(objects, content) as stream:
+        assert stream.read() == content
+    starts = [int(request.headers["Range"].removeprefix("bytes=").split("-")[0]) for request in bucket.requests[1:]]
+    assert starts == [20 * MIB] * 2 + [40 * MIB] * 3 + [60 * MIB]
+
+
+def test_reads_are_large_again_once_the_new_connection_has_lasted(bucket, objects):
+    bucket.content = bytes(11 * MIB)
+    bucket.cuts = [MIB, None]
+    body = objects.open(bucket="bucket", key="key").body
+    sizes = [len(piece) for piece in iter(lambda: body.read(MIB), b"")]
+    assert sizes == [MIB, *[16 * KIB] * 512, MIB, MIB]
 
 
 def test_resuming_requests_only_the_remaining_bytes_of_the_same_version(bucket, objects):

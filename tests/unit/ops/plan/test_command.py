@@ -31,7 +31,7 @@ def test_costs_of_one_gib_payloads_match_a_manual_calculation() -> None:
     found = planned("--rate 0.5 --payload 1GiB --retention-days 73 --no-cold-storage")
     assert found["messagesPerMonth"] == 1_314_000
     assert found["usdPerMillionMessages"]["S3 storage"] == pytest.approx(1e6 * 73.5 * 24 / 730 * 0.023)
-    assert found["usdPerMillionMessages"]["S3 requests"] == pytest.approx((2 + 64) * 5 + 128 * 0.4), "parts, ranges"
+    assert found["usdPerMillionMessages"]["S3 requests"] == pytest.approx((2 + 64) * 5 + 0.4), "parts, and one GET"
     for costs in (found["usdPerMonth"], found["usdPerMillionMessages"]):
         assert costs.pop("total") == pytest.approx(sum(costs.values()), abs=0.05)
     assert found["storedBytes"] == 0.5 * 73 * 86_400 * 1024**3
@@ -57,15 +57,6 @@ def test_payloads_move_to_cold_storage_only_where_it_saves_money(options: str, d
     found, standard = (planned(f"--rate 1 {options} {flag}") for flag in ("", "--no-cold-storage"))
     assert found["coldAfterDays"] == day
     assert (found["usdPerMonth"]["total"] < standard["usdPerMonth"]["total"]) == (day is not None)
-
-
-@pytest.mark.parametrize("memory_mib, gets", [(512, 1), (1024, 4)])
-def test_ranges_are_counted_from_the_size_at_which_the_function_uses_them(
-    monkeypatch: pytest.MonkeyPatch, memory_mib: int, gets: int
-) -> None:
-    monkeypatch.setattr(assumptions, "MEMORY_MIB", memory_mib)
-    found = planned("--rate 0.1 --payload 30MB")
-    assert found["usdPerMillionMessages"]["S3 requests"] == pytest.approx(5 + gets * 0.4)
 
 
 def test_a_delay_adds_the_outbox_row_and_lengthens_the_retention() -> None:
