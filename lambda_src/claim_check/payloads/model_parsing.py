@@ -92,7 +92,9 @@ class Parser:
         else:
             content = parsing.read_provisionally(payload, _FACTORS)
             object_bytes = _OBJECT_BYTES + self._widest * _FIELD_BYTES
-            most = parsing.json_memory(content, dict_bytes=object_bytes, spare=payload.unshared_memory)
+            most = parsing.json_memory(
+                content, dict_bytes=object_bytes, spare=payload.unshared_memory, seed=payload.sha256
+            )
             try:
                 payload.check_memory(most)
                 validator = self._failing_fast

@@ -6,6 +6,7 @@ import tracemalloc
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
+from functools import partial
 from typing import Annotated, Any
 
 import pytest
@@ -23,7 +24,7 @@ from pydantic import (
 from claim_check.errors import ErrorCode
 from claim_check.payloads.parsing import json_memory
 from claim_check.sharing.permits import Permit
-from claim_check.spec.limits import MIB
+from claim_check.spec.limits import KIB, MIB
 from claim_check.testing import run, run_ingest
 from tests.support.harness import BUCKET
 from tests.support.json_documents import orders_json
@@ -320,11 +321,52 @@ def test_the_estimate_does_not_depend_on_where_the_content_is_split(monkeypatch,
 
 @pytest.mark.parametrize("content", [b'{"a":["b",1.5],"c":{}}', b"{{{{{", b'"""""', b"[[,,..{", '"🙂":"é"'.encode()])
 @pytest.mark.parametrize("costs", [{}, {"decimal_bytes": 80}, {"dict_bytes": 790}])
-def test_counting_stops_early_only_if_the_full_estimate_would_fit(monkeypatch, content, costs):
+def test_counting_is_skipped_only_if_the_full_estimate_would_fit(monkeypatch, content, costs):
     monkeypatch.setattr("claim_check.payloads.parsing._COUNTED_AT_ONCE", 2)
     full = json_memory(content, **costs)
     for spare in range(800 * len(content)):
         assert full <= json_memory(content, spare=spare, **costs) <= max(full, spare)
+
+
+def objects_of(size):
+    return b"{}," * (size // 3) + b" " * (size % 3)
+
+
+def string_of(size):
+    return b'"' + b"x" * (size - 3) + b'",'
+
+
+def periodic(period, dense):
+    return (string_of(period - dense) + objects_of(dense)) * (4 * MIB // period)
+
+
+UNEVEN = {
+    "a period of one section": lambda: periodic(8 * KIB, 7 * KIB),
+    "a little of each section": lambda: periodic(8 * KIB, 128),
+    "a period of many sections": lambda: periodic(128 * KIB, 4 * KIB),
+    "dense at the start": lambda: objects_of(MIB) + string_of(3 * MIB),
+    "dense at the end": lambda: string_of(3 * MIB) + objects_of(MIB),
+    "one small dense part": lambda: string_of(2 * MIB) + objects_of(6 * KIB) + string_of(2 * MIB),
+    "short keys": lambda: string_of(MIB) + json.dumps(dict.fromkeys(range(100_000), 0)).encode() + b",",
+    "long keys": lambda: json.dumps({f"{key:0150}": 0 for key in range(20_000)}).encode() + b",",
+}
+
+
+@pytest.mark.parametrize("shape", UNEVEN)
+@pytest.mark.parametrize("dict_bytes", [190, 13_000], ids=["dicts", "wide models"])
+def test_a_sample_never_admits_json_that_the_full_count_refuses(shape, dict_bytes):
+    estimate = partial(json_memory, b"[" + UNEVEN[shape]() + b"0]", dict_bytes=dict_bytes)
+    full = estimate()
+    assert estimate(spare=full - 1, seed="0") == full
+    spare = 4 * full + 128 * KIB * dict_bytes
+    assert all(full < estimate(spare=spare, seed=str(seed)) <= spare for seed in range(20))
+
+
+@pytest.mark.parametrize("shape", ["a period of one section", "dense at the start", "dense at the end"])
+def test_json_with_dense_parts_is_refused_if_it_needs_too_much_memory(shape):
+    content = b"[" + UNEVEN[shape]() + b"0]"
+    result = run(lambda message, _: message.json(), content, memory_size_mib=256, one_message=True)
+    assert result.dead_lettered == ErrorCode.PAYLOAD_TOO_LARGE
 
 
 @pytest.mark.parametrize("one_message", [False, True])
@@ -333,7 +375,7 @@ def test_json_is_counted_to_its_end_only_if_other_messages_could_use_the_memory(
     monkeypatch.setattr(Permit, "hold", lambda _, need, **__: reserved.append(need.memory))
     content = orders_json(2 * MIB)
     assert results_of(lambda message: len(message.json()), content, one_message=one_message) == [content.count(b"{")]
-    assert (reserved[-1] > 10 * json_memory(content)) if one_message else (reserved[-1] == json_memory(content))
+    assert (reserved[-1] > 2 * json_memory(content)) if one_message else (reserved[-1] == json_memory(content))
 
 
 def test_decimal_fields_keep_all_their_digits():
