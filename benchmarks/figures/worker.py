@@ -65,7 +65,7 @@ def _install(stand: Stand) -> str:
     """Install fanferro in a virtual environment, and return the path of its Python."""
     stand.say("installing fanferro")
     home = stand.folder / "fanferro"
-    packages = (f"fanferro=={FANFERRO_VERSION}", f"aiobotocore=={AIOBOTOCORE_VERSION}")
+    packages = (f"fanferro=={FANFERRO_VERSION}", f"aiobotocore[aiohttp]=={AIOBOTOCORE_VERSION}")
     _uv(stand, "venv", "--python", sys.executable, str(home))
     _uv(stand, "pip", "install", "--python", str(home), *packages)
     return str(home / "bin" / "python")
