@@ -1,5 +1,6 @@
 """The sections, subheadings, and table rows in which docs/benchmarks.md shows benchmark results."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
@@ -50,12 +51,21 @@ class Topic:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One table row on the benchmarks page: this library's result (`ours`), and the baseline's (`theirs`)."""
+    """One table row on the benchmarks page: this library's result (`ours`), and the baseline's (`theirs`).
+
+    If the results vary much, `spread` has the lowest and the highest ratio of a single round.
+    """
 
     label: str
     unit: Unit
     ours: float
     theirs: float
+    spread: Sequence[float] = ()
+
+    @property
+    def shown_spread(self) -> str:
+        """The range of the rounds' ratios, such as ``0.61 to 0.74``, or an empty string."""
+        return " to ".join(f"{ratio:.2f}" for ratio in self.spread)
 
     @property
     def results(self) -> list[str]:

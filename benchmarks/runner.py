@@ -148,7 +148,7 @@ def as_table(figures: Sequence[Figure]) -> Table:
         table.add_column(header, overflow="fold")
     for figure in figures:
         limit = figure.shown_limit or "-"
-        sides = "\n".join(" : ".join(row.results) for row in figure.rows)
+        sides = "\n".join(f"{' : '.join(row.results)}\n{row.shown_spread}".strip() for row in figure.rows)
         table.add_row(figure.name, figure.shown_value, limit, _verdict(figure), sides, str(notes[figure.how]))
     return table
 

@@ -40,7 +40,12 @@ class Side:
 
 
 def median_seconds(sides: Sequence[Side], rounds: int) -> list[float]:
-    """Return the median time of each side's rounds.
+    """Return the median time of each side's rounds."""
+    return [statistics.median(side) for side in seconds_by_side(sides, rounds)]
+
+
+def seconds_by_side(sides: Sequence[Side], rounds: int) -> list[tuple[float, ...]]:
+    """Return the times of each side's rounds, in order.
 
     Raises:
         BenchmarkError: A side failed or timed out.
@@ -52,7 +57,7 @@ def median_seconds(sides: Sequence[Side], rounds: int) -> list[float]:
         times = [[ask("round") for ask in processes] for _ in range(rounds)]
         for ask in processes:
             ask("end")
-    return [statistics.median(side) for side in zip(*times, strict=True)]
+    return list(zip(*times, strict=True))
 
 
 @contextmanager

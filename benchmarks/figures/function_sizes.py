@@ -4,10 +4,11 @@
 and transfers 90 MB/s on each connection. For JSON, the handler parses an order and adds up its items. A file is saved
 to disk, with `message.download()` or with boto3's `download_fileobj`. Both sides connect over TLS, and check the
 SHA-256 of each payload in S3. With gzip, both decompress a CSV file with isal while they download it. Each side runs in
-its own process, and each result is the median of alternating rounds.
+its own process, and each result is the median of alternating rounds. The range of the rounds' ratios is shown too.
 
 Lambda gives a function one core at 1,769 MiB, and 0.29 of one at the default of 512 MiB. To imitate that, `cpu_share`
-stops each side whenever it has used its share of a 20 ms period. The stand-ins aren't limited.
+stops each side whenever it has used its share of a 20 ms period. The stand-ins aren't limited, and neither
+is the number of connections or their total bandwidth.
 
 Powertools handles a batch of ten one message at a time, because it has no threads.
 """
@@ -16,6 +17,7 @@ from __future__ import annotations
 
 import hashlib
 import itertools
+import statistics
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -32,7 +34,7 @@ from benchmarks.orders import order_json
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import claim_record, json_record
 from benchmarks.sales import sales_file
-from benchmarks.sides import Round, Side, median_seconds
+from benchmarks.sides import Round, Side, seconds_by_side
 from claim_check.payloads.compression import compressed
 from claim_check.payloads.decompression import METADATA_COMPRESSION, METADATA_UNCOMPRESSED_LENGTH
 from claim_check.payloads.sections import CHUNK_BYTES
@@ -58,7 +60,7 @@ _THREADS: Final = Topic(Section.CONSUMING, "Ten messages on threads vs. Powertoo
 _HOW: Final = {
     _ONE_MESSAGE: (
         "Elapsed time with the default settings, on the share of a core that the memory size buys. "
-        "Both sides skip duplicates, verify the payload, and write one item."
+        "Both sides skip duplicates, verify the payload, and write one item. The range is that of single rounds."
     ),
     _THREADS: "The same work with [threads](guides/threads.md), which Powertools lacks. They overlap only waiting.",
 }
@@ -86,13 +88,13 @@ class Case:
         )
 
 
-def _json(megabytes: int, memory_mib: int, *, rounds: int) -> Case:
-    return Case(f"{megabytes} MB of JSON", memory_mib, megabytes=megabytes, rounds=rounds, goal=1.0)
+def _json(megabytes: int, memory_mib: int) -> Case:
+    return Case(f"{megabytes} MB of JSON", memory_mib, megabytes=megabytes, goal=1.0)
 
 
-def _file(megabytes: int, memory_mib: int, *, goal: float, rounds: int = 3) -> Case:
+def _file(megabytes: int, memory_mib: int, *, goal: float) -> Case:
     messages = f"a {megabytes} MB file"
-    return Case(messages, memory_mib, megabytes=megabytes, has_files=True, rounds=rounds, goal=goal)
+    return Case(messages, memory_mib, megabytes=megabytes, has_files=True, goal=goal)
 
 
 def _gzip_file(megabytes: int, memory_mib: int, *, goal: float) -> Case:
@@ -102,15 +104,15 @@ def _gzip_file(megabytes: int, memory_mib: int, *, goal: float) -> Case:
 
 CASES: Final = (
     Case("a small message", goal=1.1),
-    _json(2, DEFAULT_MEMORY_MIB, rounds=9),
-    _json(20, DEFAULT_MEMORY_MIB, rounds=3),
-    _file(5, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
+    _json(2, DEFAULT_MEMORY_MIB),
+    _json(20, DEFAULT_MEMORY_MIB),
+    _file(5, DEFAULT_MEMORY_MIB, goal=0.75),
     _file(100, DEFAULT_MEMORY_MIB, goal=0.75),
     _file(100, FULL_CORE_MIB, goal=0.85),
     _gzip_file(100, DEFAULT_MEMORY_MIB, goal=0.6),
     Case("ten small messages", one_message=False),
     Case("ten small messages", FULL_CORE_MIB, one_message=False),
-    Case("ten payloads of 2 MB", one_message=False, megabytes=2, rounds=1, goal=1.0),
+    Case("ten payloads of 2 MB", one_message=False, megabytes=2, rounds=5, goal=1.0),
 )
 
 
@@ -135,18 +137,21 @@ def measure(stand: Stand) -> Iterator[Figure]:
         label = f"{case.messages[0].upper()}{case.messages[1:]}, {case.memory_mib:,} MiB"
         stand.say(label)
         topic = _ONE_MESSAGE if case.one_message else _THREADS
-        row = Row(label, Unit.MILLISECONDS, *(seconds * 1000 for seconds in _seconds(stand, case)))
+        ours, theirs = _seconds(stand, case)
+        ratios = [our / their for our, their in zip(ours, theirs, strict=True)]
+        our_ms, their_ms = (statistics.median(side) * 1000 for side in (ours, theirs))
+        row = Row(label, Unit.MILLISECONDS, our_ms, their_ms, spread=(min(ratios), max(ratios)))
         yield Figure.comparing(row, topic, how=_HOW[topic], goal=case.goal)
 
 
-def _seconds(stand: Stand, case: Case) -> list[float]:
-    """Return the time of an invocation, for this library and for Powertools."""
+def _seconds(stand: Stand, case: Case) -> list[tuple[float, ...]]:
+    """Return the time of an invocation in each round, for this library and for Powertools."""
     stored = _object(stand.folder, case)
     with stand.stand_ins(stored.content, metadata=stored.metadata, sqs_seconds=SQS_SECONDS, has_tls=True) as variables:
         environment = peers.lambda_environment(stand) | variables | case.variables()
         arguments = asdict(case) | {"sha256": stored.sha256}
         sides = [Side(f"{__name__}:consumer", environment, arguments | {"is_ours": it}) for it in (True, False)]
-        return median_seconds(sides, case.rounds)
+        return seconds_by_side(sides, case.rounds)
 
 
 def _object(folder: Path, case: Case) -> _Object:
