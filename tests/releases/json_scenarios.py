@@ -93,6 +93,15 @@ def reading_dead_letters(cli):
     cli.run("inbox show", "file")
 
 
+def conversation(cli):
+    """A dead letter, a malformed message that names its IDs, and one that names none."""
+    world = pipeline(cli)
+    world.die(world.send(replace(world.envelope(b"{}", inline=True), correlation_id="claim-7")))
+    world.put_dead('{"messageId": "photo-1", "tenantId": "acme", "correlationId": "claim-7"}')
+    world.put_dead("not an envelope")
+    cli.run("find --correlation", "claim-7")
+
+
 def redrive(cli):
     """One message completes, one stays, and one is from another queue."""
     world = pipeline(cli, handler=documents)
@@ -324,6 +333,7 @@ def estimate(cli):
 
 SCENARIOS = (
     reading_dead_letters,
+    conversation,
     redrive,
     stopping_a_redrive,
     replacement,

@@ -204,6 +204,15 @@ def test_changed_rows_are_found_by_time_and_tenant(case: Case, consumer: str) ->
     assert changed(NOW + 0.5) == {row.key for row in ours[1:] + others[1:]}
 
 
+@pytest.mark.partly_slow(keep_every=2)
+def test_changed_rows_are_found_by_correlation_id_and_tenant(case: Case, consumer: str) -> None:
+    ours = case.seed(consumer, ["FAILED", "COMPLETED"], tenant_id=consumer, correlation_id=consumer)
+    case.seed(consumer, ["COMPLETED"], tenant_id=consumer)
+    case.seed(consumer, ["COMPLETED"], correlation_id=consumer)
+    rows = case.reader.changed_rows(after=0, tenants=[consumer], correlations=[consumer, "absent"], on_skipped=int)
+    assert {row.key for row in rows} == {row.key for row in ours}
+
+
 # --- The adapter's own ----------------------------------------------------------------------------------------------
 
 

@@ -227,17 +227,21 @@ def scan_changed(
     *,
     after: float,
     tenants: Collection[str],
+    correlations: Collection[str],
     on_skipped: Callable[[int], object],
 ) -> Iterator[dict[str, Any]]:
     """Scan an inbox or outbox for recently changed rows. See `claim_check.inbox.InboxStore.changed_rows`."""
-    listed = tenants if len(tenants) <= _MAX_IN_OPERANDS else ()
-    values = {f":tenant{number}": tenant for number, tenant in enumerate(listed)}
+    filters = {name: wanted for name, wanted in (("tenantId", tenants), ("correlationId", correlations)) if wanted}
     condition = "updatedAt >= :after"
-    if listed:
-        condition += f" AND tenantId IN ({', '.join(values)})"
+    values = {":after": plain(after)}
+    for name, wanted in filters.items():
+        if len(wanted) <= _MAX_IN_OPERANDS:  # a longer list is applied only below
+            operands = {f":{name}{number}": value for number, value in enumerate(wanted)}
+            condition += f" AND {name} IN ({', '.join(operands)})"
+            values |= operands
     request = {"TableName": table, "FilterExpression": condition}
-    for item in _pages(client.scan, request, {**values, ":after": plain(after)}, on_skipped):
-        if is_row(item) and (not tenants or item.get("tenantId") in tenants):
+    for item in _pages(client.scan, request, values, on_skipped):
+        if is_row(item) and all(item.get(name) in wanted for name, wanted in filters.items()):
             yield item
         else:
             on_skipped(1)

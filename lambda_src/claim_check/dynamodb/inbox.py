@@ -225,10 +225,22 @@ class DynamoDbInbox:
         return _rows_among(scan(self._client, self._table, condition, values, names=names))
 
     def changed_rows(
-        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+        self,
+        *,
+        after: float,
+        tenants: Collection[str],
+        correlations: Collection[str] = (),
+        on_skipped: Callable[[int], object],
     ) -> Iterator[InboxRow]:
-        is_row = tables.is_inbox_row
-        items = scan_changed(self._client, self._table, is_row, after=after, tenants=tenants, on_skipped=on_skipped)
+        items = scan_changed(
+            self._client,
+            self._table,
+            tables.is_inbox_row,
+            after=after,
+            tenants=tenants,
+            correlations=correlations,
+            on_skipped=on_skipped,
+        )
         return map(inbox_row, items)
 
     def tenant_rows(

@@ -171,9 +171,16 @@ class InboxStore(InboxTable, InboxReader, Protocol):
         """Delete a row, for example after a test event."""
 
     def changed_rows(
-        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+        self,
+        *,
+        after: float,
+        tenants: Collection[str],
+        correlations: Collection[str] = (),
+        on_skipped: Callable[[int], object],
     ) -> Iterator[InboxRow]:
-        """Yield the rows that changed after a time, in any order. If ``tenants`` is empty, all tenants are included.
+        """Yield the rows that changed after a time, in any order.
+
+        ``tenants`` and ``correlations`` limit them to those tenants and correlation IDs, unless they're empty.
 
         DynamoDB reads the whole table. Between pages, it calls ``on_skipped`` with the number of rows that didn't
         match, so the caller can show progress, or raise an exception to stop the scan.

@@ -85,10 +85,21 @@ class DynamoDbOutbox(OutboxItems):
         return map(outbox_row, query(self._client, self.name, condition, values, IndexName=OPEN_INDEX, **options))
 
     def changed_rows(
-        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+        self,
+        *,
+        after: float,
+        tenants: Collection[str],
+        correlations: Collection[str] = (),
+        on_skipped: Callable[[int], object],
     ) -> Iterator[OutboxRow]:
         items = scan_changed(
-            self._client, self.name, is_outbox_row, after=after, tenants=tenants, on_skipped=on_skipped
+            self._client,
+            self.name,
+            is_outbox_row,
+            after=after,
+            tenants=tenants,
+            correlations=correlations,
+            on_skipped=on_skipped,
         )
         return map(outbox_row, items)
 

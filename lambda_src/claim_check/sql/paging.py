@@ -47,11 +47,16 @@ class PagedTable:
         conditions = chain([condition], repeat(f"coalesce({condition}, false)"))
         return self._pages(conditions, {"key": ""}, values)
 
-    def scan_changed(self, *, after: float, tenants: Collection[str]) -> Iterator[tuple[Any, ...]]:
+    def scan_changed(
+        self, *, after: float, tenants: Collection[str], correlations: Collection[str]
+    ) -> Iterator[tuple[Any, ...]]:
         condition = "updated_at >= %(since)s"
         if tenants:
             condition += " AND tenant_id = ANY(%(tenants)s)"
-        return self.scan(condition, since=to_time(after) or "-infinity", tenants=list(tenants))
+        if correlations:
+            condition += " AND correlation_id = ANY(%(correlations)s)"
+        since = to_time(after) or "-infinity"
+        return self.scan(condition, since=since, tenants=list(tenants), correlations=list(correlations))
 
     def _pages(
         self, conditions: Iterable[str], after: Mapping[str, object], values: dict[str, object]

@@ -24,6 +24,8 @@ lazy from claim_check_ops.operations.find.search import search
 lazy from claim_check_ops.operations.find.wording import Omission
 
 _COMMANDS_PER_STATE: Final = 3
+_LINES: Final = 50
+_TENANTS_NAMED: Final = 5
 
 
 @with_option_groups
@@ -50,8 +52,19 @@ def find(
             help="Event ID, idempotency key, SQS message ID, or a dropped file's name, key, or address. Repeatable.",
         ),
     ] = None,
+    correlation: Annotated[
+        list[str] | None,
+        typer.Option(metavar="ID", help="Correlation ID. Lists its events in the order of publishing. Repeatable."),
+    ] = None,
     reveal: Annotated[bool, typer.Option("--reveal", help="Print the object keys of dropped files.")] = False,
-    limit: Annotated[int, typer.Option(min=1, help="Maximum number of lines. Unfinished events have priority.")] = 50,
+    limit: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            help=f"Maximum number of lines, with priority for unfinished events. Default: {_LINES}, or all with "
+            "--correlation.",
+        ),
+    ] = None,
     max_rows: Annotated[
         int, typer.Option(min=1, help="Maximum number of rows to read from each table, or keys from each S3 prefix.")
     ] = MAX_SEARCH_ROWS,
@@ -66,6 +79,10 @@ def find(
 
     A delayed event is SCHEDULED until it's due, and its line has that time. With --id, the suggested command previews
     canceling it.
+
+    With --correlation, it lists a whole conversation: the events that were published with that `correlation_id`, and
+    those that their handlers staged. Each line then has the time at which its event was published or, if it's delayed,
+    is due. Tenants can use the same ID, so add --tenant.
 
     Files in a load_from location that the consumer never received are listed too. To look up a file, pass its name, its
     full key, or `s3://BUCKET/KEY` as --id. Case matters. Such a lookup searches the whole bucket, and is the only way
@@ -84,7 +101,8 @@ def find(
     - domainRef is `(unknown)` for events in progress, and for sent outbox rows that no consumer has completed. It's
       also unknown for a completed event if the inbox didn't store its message, such as with `keep_messages=False`.
     - S3 ingest notifications aren't listed, and neither are direct uploads that were never completed.
-    - Erased events can't be found by tenant.
+    - Erased events can't be found by tenant or correlation ID.
+    - The IDs in a malformed message are marked as unverified. Other commands need its SQS message ID.
 
     With --json, the `complete` field distinguishes an incomplete search from one that matched nothing, and
     `notSearched` lists everything that the search didn't cover.
@@ -95,24 +113,34 @@ def find(
         raise typer.BadParameter(
             "must be in the past, and earlier than --before. A time without an offset is in UTC", param_hint="--since"
         )
+    if not all(correlation or ()):
+        raise typer.BadParameter("must not be empty. Fix: give a value, or leave it out", param_hint="--correlation")
     with terminal.exit_codes(), exit_on_sigterm(), terminal.progress(Console(stderr=True), "") as progress:
         result = search(
             target,
             tenants=tenant or (),
             ids=identity or (),
             types=event_type or (),
+            correlations=correlation or (),
             since=since,
             before=before,
             max_rows=max_rows,
             on_progress=progress,
         )
-    most_urgent = sorted(result.events, key=lambda event: (event.finished, event.due_at is not None))[:limit]
-    shown = sorted(most_urgent, key=lambda event: event.time)
-    listing = _listing(shown, reveal=reveal) if shown else []
+    shown = _to_show(result, limit)
+    listing = _listing(shown, is_conversation=result.is_conversation, reveal=reveal) if shown else []
     lines = [*_summary(result, shown, reveal=reveal), *_next_steps(result.events, by_id=bool(identity)), *_gaps(result)]
     terminal.show(partial(_document, result, shown, reveal=reveal), *listing, *lines, as_json=as_json)
     if not result.events or not result.complete:
         raise typer.Exit(terminal.FAILED)
+
+
+def _to_show(result: SearchResult, limit: int | None) -> list[FoundEvent]:
+    """Return the most urgent events that fit, oldest first."""
+    by_urgency = sorted(enumerate(result.events), key=lambda pair: (pair[1].finished, pair[1].due_at is not None))
+    if result.is_conversation:
+        return [event for _, event in sorted(by_urgency[:limit], key=lambda pair: pair[0])]
+    return sorted((event for _, event in by_urgency[: limit or _LINES]), key=lambda event: event.time)
 
 
 def _document(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool) -> dict[str, Any]:
@@ -131,6 +159,8 @@ def _event_document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
     return camel_case(values) | {
         "time": iso(event.time),
         "firstSeenAt": iso(event.first_seen_at),
+        "publishedAt": None if event.published_at is None else iso(event.published_at),
+        "unverified": None if event.unverified is None else camel_case(asdict(event.unverified)),
         "dueAt": None if event.due_at is None else iso(event.due_at),
         "note": str(event.note) if event.note else None,
         "file": event.file if reveal else None,
@@ -142,19 +172,19 @@ def _gap_document(gap: Gap) -> dict[str, Any]:
     return {"kind": gap.kind, "place": gap.place, "text": gap.text, "count": count, "command": gap.command}
 
 
-def _listing(events: Sequence[FoundEvent], *, reveal: bool) -> Sequence[Table | str]:
+def _listing(events: Sequence[FoundEvent], *, is_conversation: bool, reveal: bool) -> Sequence[Table | str]:
     """Format events as a table or, if the table is too wide, as one line per event.
 
     Other commands fall back to one line per value, but here that layout would fill the screen after five events.
     """
     columns: dict[str, list[object]] = {
-        "!time": [iso(event.time) for event in events],
-        "where": [event.place for event in events],
-        "tenant": [event.tenant_id for event in events],
+        "!published" if is_conversation else "!time": [iso(event.published_at or event.time) for event in events],
+        "where": [_route(event) if is_conversation else event.place for event in events],
+        "tenant": [event.shown_tenant for event in events],
         "type": [event.event_type for event in events],
         ">size": [None if event.size is None else decimal(event.size) for event in events],
         "state": [_state(event) for event in events],
-        "!event": [event.event_id or event.dlq_message_id or event.sqs_message_id for event in events],
+        "!event": [event.shown_id for event in events],
         "domainRef": [_domain_ref(event) for event in events],
     }
     if reveal:
@@ -164,6 +194,10 @@ def _listing(events: Sequence[FoundEvent], *, reveal: bool) -> Sequence[Table | 
     if Console(width=terminal.columns() + 1).measure(table).maximum <= terminal.columns():
         return [table]
     return [*("  ".join(str(value) for value in row if value) for row in rows), ""]
+
+
+def _route(event: FoundEvent) -> str:
+    return f"{event.place} to {event.destination}" if event.destination else event.place
 
 
 def _state(event: FoundEvent) -> str:
@@ -193,7 +227,11 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool)
     if not result.complete:
         yield "The search is incomplete: events may exist that are not listed. See below."
     if len(shown) < len(result.events):
-        yield f"Showing {len(shown):,}, unfinished and recent ones first. To see more, raise --limit."
+        first = "unfinished ones" if result.is_conversation else "unfinished and recent ones"
+        yield f"Showing {len(shown):,}, {first} first. To see more, raise --limit."
+    if tenants := result.tenants_in_conversation:
+        names = ", ".join(tenants[:_TENANTS_NAMED]) + (", …" if tenants[_TENANTS_NAMED:] else "")
+        yield f"{len(tenants):,} tenants use this correlation ID ({names}). To see only one, add --tenant."
     yield from map(str, result.partial_loads)
     if not reveal and any(event.file for event in shown):
         yield "To see the names of files, add --reveal."

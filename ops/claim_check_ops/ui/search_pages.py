@@ -21,6 +21,7 @@ from claim_check_ops.ui.receiver import receiver
 from claim_check_ops.ui.web import Page, optional, remembered
 
 _KEPT_SEARCHES: Final = 5
+_IDS: Final = ("id", "correlation")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,8 +36,8 @@ class _Search:
 
 
 def search() -> Response | str:
-    typed = {name: request.args.get(name, "") for name in ("id", "tenant", "since", "before")}
-    criteria = {name: value if name == "id" else value.strip() for name, value in typed.items() if value.strip()}
+    typed = {name: request.args.get(name, "") for name in (*_IDS, "tenant", "since", "before")}
+    criteria = {name: value if name in _IDS else value.strip() for name, value in typed.items() if value.strip()}
     searches = remembered("searches", lambda: deque[_Search](maxlen=_KEPT_SEARCHES))  # paging must not scan again
     for kept in list(searches):
         if kept.id == optional("result") and kept.criteria == criteria:
@@ -58,8 +59,8 @@ def _search(criteria: Mapping[str, str]) -> _Search:
     guarded = receiver().guarded
     result = find_events(
         tenants=[criteria["tenant"]] if "tenant" in criteria else [],
-        # Spaces around an ID may be part of it, or may come from pasting.
-        ids=sorted({criteria["id"], criteria["id"].strip()}) if "id" in criteria else [],
+        ids=_spellings(criteria.get("id")),
+        correlations=_spellings(criteria.get("correlation")),
         since=times.get("since"),
         before=times.get("before"),
         receive=lambda dlq, *arguments, **options: guarded(dlq).sample(*arguments, **options),
@@ -69,6 +70,11 @@ def _search(criteria: Mapping[str, str]) -> _Search:
     }
     functions = {(one.noun, one.name): one.function.deployed_name for one in discover().all()}
     return _Search(criteria=criteria, result=result, functions=functions, at=now)
+
+
+def _spellings(identity: str | None) -> list[str]:
+    """Return an ID with and without the spaces around it, which may be part of it, or may come from pasting."""
+    return sorted({identity, identity.strip()}) if identity else []
 
 
 def _show(kept: _Search) -> str:

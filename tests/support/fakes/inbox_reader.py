@@ -57,12 +57,18 @@ class FakeInboxReader:
                     yield row
 
     def changed_rows(
-        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+        self,
+        *,
+        after: float,
+        tenants: Collection[str],
+        correlations: Collection[str] = (),
+        on_skipped: Callable[[int], object],
     ) -> Iterator[InboxRow]:
         with self.faults.around("scan"):
             rows = list(self.rows_by_key.values())
         for row in rows:
-            if row.updated_at >= after and (not tenants or row.tenant_id in tenants):
+            is_related = not correlations or row.correlation_id in correlations
+            if row.updated_at >= after and (not tenants or row.tenant_id in tenants) and is_related:
                 yield row
             else:
                 on_skipped(1)

@@ -66,10 +66,11 @@ class FakeOutboxTable(OutboxItems):
         unsent = chain(self.open_rows("PENDING", [destination]), self.open_rows("FAILED", [destination]))
         return [unsent, self.open_rows("SCHEDULED", [destination])]
 
-    def changed_rows(self, *, after: float, tenants, on_skipped) -> Iterator[OutboxRow]:
+    def changed_rows(self, *, after: float, tenants, correlations=(), on_skipped) -> Iterator[OutboxRow]:
         """Rows that were changed since a time, in one page."""
         rows = [row for row in self.items.values() if row.updated_at >= after]
         rows = [row for row in rows if not tenants or row.tenant_id in tenants]
+        rows = [row for row in rows if not correlations or row.correlation_id in correlations]
         on_skipped(len(self.items) - len(rows))
         return iter(rows)
 

@@ -153,7 +153,6 @@ def main_facts(
     message: DeadLetteredMessage, *, now: float, deadline: float | None, is_missing: bool = False
 ) -> dict[str, object]:
     """Return a message's main facts by label. ``is_missing`` says whether its payload is missing from S3."""
-    envelope = message.envelope
     when = f"{iso(message.arrived_at)}, {format_duration(now - message.arrived_at)} ago"
     if message.arrived_at > message.dead_lettered_at:
         when = f"not by the consumer; the last attempt was at {when}"
@@ -165,7 +164,7 @@ def main_facts(
         "type": message.known_type,
         "event version": message.shown_version,
         "tenant": message.known_tenant,
-        "correlation ID": envelope.correlation_id if envelope else None,
+        "correlation ID": message.correlation_id,
         "payload": _payload_in_words(message, is_missing=is_missing),
         "dead-lettered": when,
         "attempts": message.attempts or None,

@@ -23,6 +23,7 @@ from claim_check.spec.wire_format import (
     ATTRIBUTE_TENANT_ID,
     ORIGINAL_MESSAGE_ID,
 )
+from claim_check_ops.operations.events.malformed import UnverifiedIds
 from claim_check_ops.operations.events.redaction import redacted, without_values
 from claim_check_ops.operations.events.source_queues import Origin, source_queue_of
 
@@ -67,6 +68,7 @@ class DeadLetteredMessage:
             prefixes. ``envelope`` and ``refusal`` are filled in only if the notification is about exactly one file.
         replaced: Whether the message is obsolete because an operator has replaced its payload with ``dlq replace``.
         was_waiting: Whether SQS moved the message while its handler was waiting.
+        unverified: The IDs in the body of a message that has no ``envelope``. Only a search may read them.
     """
 
     delivery: Delivery
@@ -83,6 +85,7 @@ class DeadLetteredMessage:
     replaced: bool = False
     was_waiting: bool = False
     archived_at: float | None = None
+    unverified: UnverifiedIds | None = None
 
     # --- Which message it is ------------------------------------------------------------------------------------------
 
@@ -104,6 +107,10 @@ class DeadLetteredMessage:
         if self.dead_lettered is not None:
             ids.add(self.dead_lettered.original_message_id)
         return ids
+
+    @property
+    def correlation_id(self) -> str | None:
+        return self.envelope.correlation_id if self.envelope else None
 
     @property
     def source_queue(self) -> str | None:

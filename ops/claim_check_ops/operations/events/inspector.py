@@ -29,6 +29,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check.spec import tables
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage, Unreadable
+from claim_check_ops.operations.events.malformed import UnverifiedIds, fields_in
 from claim_check_ops.operations.events.payload_checks import PayloadCheck, check_payload
 from claim_check_ops.operations.events.source_queues import Origins
 
@@ -65,7 +66,7 @@ class MessageInspector:
 
     def read(self, deliveries: Sequence[Delivery], *, source: str) -> list[DeadLetteredMessage]:
         """Decode a batch of messages, and add what the inbox knows about each."""
-        messages = [self._decode(delivery, source) for delivery in deliveries]
+        messages = [_with_what_is_readable(self._decode(delivery, source)) for delivery in deliveries]
         messages = self._with_ids_of_files(messages)
         rows = self._inbox.rows([message.inbox_key for message in messages if message.inbox_key is not None])
         messages = [self._with_row(message, rows.get(message.inbox_key or "")) for message in messages]
@@ -159,6 +160,13 @@ def without_frames(refusal: PermanentError | None) -> PermanentError | None:
         refusal.__cause__ = None
         refusal.__context__ = None
     return refusal
+
+
+def _with_what_is_readable(message: DeadLetteredMessage) -> DeadLetteredMessage:
+    if message.envelope is not None:
+        return message
+    fields = fields_in(message.delivery)
+    return replace(message, unverified=UnverifiedIds.of(fields))
 
 
 def _replacement_records(message: DeadLetteredMessage) -> list[str]:

@@ -4,28 +4,24 @@ An event can show up in three places: as an inbox row, as a dead letter, and as 
 collects the matches from each place, and `ConsumerSearch.events` then joins them.
 """
 
-import json
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final, NamedTuple, cast
 
 from claim_check.aws.session import shared
 from claim_check.drops.file_rows import KnownFile, row_key
 from claim_check.errors import ErrorCode
-from claim_check.inbox import InboxRow, InboxStore, Status
+from claim_check.inbox import InboxReader, InboxRow, InboxStore, Status
 from claim_check.settings import DEDUPLICATING_MODES, ConsumerSettings
 from claim_check.spec.tables import dead_letter_keys
-from claim_check_ops.operations.dlq.inbox_copies import why_no_copy
 from claim_check_ops.operations.dlq.ingests import NoRows
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.operations.dlq.uploads import once_per_of, verdict_on
 from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.dlq.wording import Why
-from claim_check_ops.operations.events.advice import committed_items, how_to_finish
 from claim_check_ops.operations.events.dead_letters import COMPLETED, DeadLetteredMessage
-from claim_check_ops.operations.events.lookup import NO_TENANT, tenant_of
-from claim_check_ops.operations.events.originals import address_of, location_with, object_of_message, object_of_row
-from claim_check_ops.operations.events.row_views import deleted_at
+from claim_check_ops.operations.events.malformed import UnverifiedIds
+from claim_check_ops.operations.events.originals import address_of, object_of_message, object_of_row
+from claim_check_ops.operations.find.describer import Describer, unverified_ids_in
 from claim_check_ops.operations.find.results import FoundEvent, Gap, is_named
 from claim_check_ops.operations.find.wording import Omission, Remark
 from claim_check_ops.operations.notes import Note
@@ -33,7 +29,7 @@ from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
 lazy from claim_check_ops.operations.events.selection import Selection
-lazy from claim_check_ops.operations.find.reading import Reading
+lazy from claim_check_ops.operations.find.reading import Meter, Reading
 
 DEAD_LETTERS: Final = 1000
 """The maximum number of messages to read from a DLQ, as in ``dlq list``. They're all invisible during the read."""
@@ -53,7 +49,7 @@ class ConsumerSearch:
     def __init__(self, reading: Reading, settings: ConsumerSettings, selector: str) -> None:
         self.reading = reading
         self.settings = settings
-        self.describe = Describer(settings, selector)
+        self.describe = Describer(settings, selector, with_publish_times=bool(reading.correlations))
         self.name = self.describe.place
         self._rows: dict[str, InboxRow] = {}
         self._dead_letters: list[_DeadLetter] = []
@@ -68,8 +64,26 @@ class ConsumerSearch:
             return
         if row.tenant_id:
             self.reading.tenants_seen.add(row.tenant_id)
-        if self._selection_for(*object_of_row(row)).has_row(row):
+        unverified = unverified_ids_in(row)
+        if not self._has_correlation(row.correlation_id, unverified):
+            return
+        selection = _less_what_matches(self._selection_for(*object_of_row(row)), unverified, row.tenant_id)
+        if selection.has_row(row):
             self._rows[row.key] = row
+
+    def add_blocking_rejections(self, inbox: InboxReader, meter: Meter) -> None:
+        """Add the rejected messages that block a FIFO group. Their rows have no correlation ID for a scan to match."""
+        unknown = 0
+        for row in meter.each(inbox.open_rows(self.settings.consumer, state="FAILED")):
+            if not row.is_rejection:
+                continue
+            self.add_row(row)
+            ids = unverified_ids_in(row)
+            is_readable = ids is not None and (row.message_id or ids.correlation_id)
+            if not is_readable and self.reading.selection.has_row(row):
+                unknown += 1
+        if unknown:
+            self._warn(Note(Omission.NO_CORRELATION, count=unknown), self.describe.command("inbox list"))
 
     def read_dead_letters(self, archive_bucket: str | None, *, with_rows: bool) -> None:
         """Search the dead-letter queue and its archive. Pass ``with_rows=False`` if the inbox can't be read."""
@@ -86,9 +100,10 @@ class ConsumerSearch:
             on_progress=lambda read, _: self.reading.on_progress(f"{self.name}: {counted(read, 'dead letter')} read"),
         )
         for message in sample.messages:
-            if message.known_tenant:
-                self.reading.tenants_seen.add(message.known_tenant)
-            if self._selection_for(*object_of_message(message)).matches(message, now=self.reading.now):
+            if tenant := message.known_tenant or (message.unverified and message.unverified.tenant_id):
+                self.reading.tenants_seen.add(tenant)
+            selection = self._selection_for(*object_of_message(message))
+            if self._matches(message, selection) and self._has_correlation(message.correlation_id, message.unverified):
                 self._dead_letters.append(self._compare_with_row(dlq, message))
         if sample.complete and not sample.unseen:
             current = (one for one in sample.messages if one.origin == "own" and not (one.is_conflict or one.replaced))
@@ -108,6 +123,13 @@ class ConsumerSearch:
         selection = self.reading.selection
         has_name = is_named(address_of(self.settings, bucket, key), selection.ids)
         return replace(selection, ids=()) if has_name else selection
+
+    def _matches(self, message: DeadLetteredMessage, selection: Selection) -> bool:
+        selection = _less_what_matches(selection, message.unverified, message.known_tenant)
+        return selection.matches(message, now=self.reading.now)
+
+    def _has_correlation(self, correlation_id: str | None, unverified: UnverifiedIds | None) -> bool:
+        return self.reading.has_correlation(unverified.correlation_id if unverified else correlation_id)
 
     def _compare_with_row(self, dlq: DeadLetterQueue, message: DeadLetteredMessage) -> _DeadLetter:
         is_superseded = self._is_superseded(dlq, message)
@@ -172,13 +194,18 @@ class ConsumerSearch:
 
     def _warn_of_dead_letters(self, sample: Sample) -> None:
         selection = self.reading.selection
-        if selection.tenants and (count := sum(message.known_tenant is None for message in sample.messages)):
+        undecoded = [(one, one.unverified or UnverifiedIds()) for one in sample.messages if one.envelope is None]
+        count = sum(not (message.known_tenant or ids.tenant_id) for message, ids in undecoded)
+        if selection.tenants and count:
             of_any_tenant = suggest("dlq list --messages", selector=self.describe.selector, tenant=None)
             self._warn(Note(Omission.NO_TENANT, count=count), of_any_tenant)
         any_id = replace(selection, ids=())
-        count = sum(one.event_id is None and any_id.matches(one, now=self.reading.now) for one in sample.messages)
-        if selection.ids and count:
-            self._warn(Note(Omission.NO_ID, count=count), self.describe.command("dlq list --messages"))
+        candidates = [ids for message, ids in undecoded if self._matches(message, any_id)]
+        listing = self.describe.command("dlq list --messages")
+        if selection.ids and (count := sum(ids.event_id is None for ids in candidates)):
+            self._warn(Note(Omission.NO_ID, count=count), listing)
+        if self.reading.correlations and (count := sum(ids.correlation_id is None for ids in candidates)):
+            self._warn(Note(Omission.NO_CORRELATION, count=count), listing)
         if sample.unseen:
             code = Omission.DLQ_UNSEEN if sample.complete else Omission.DLQ_LIMIT
             why = Note(code, count=sample.unseen, why=why_unseen(at_limit=sample.at_limit), limit=DEAD_LETTERS)
@@ -200,6 +227,17 @@ class ConsumerSearch:
         self.reading.gaps.append(Gap(self.name, why, command))
 
 
+def _less_what_matches(selection: Selection, unverified: UnverifiedIds | None, known_tenant: str | None) -> Selection:
+    """Return the criteria that remain for a rejected message, once those that its unverified IDs meet are removed."""
+    if unverified is None:
+        return selection
+    if unverified.event_id in selection.ids:
+        selection = replace(selection, ids=())
+    if known_tenant is None and unverified.tenant_id in selection.tenants:
+        selection = replace(selection, tenants=())
+    return selection
+
+
 def _keys_that_repeat(message: DeadLetteredMessage) -> list[str]:
     """Return the keys of the other rows and files that would only list a dead letter again."""
     keys = []
@@ -213,91 +251,6 @@ def _keys_that_repeat(message: DeadLetteredMessage) -> list[str]:
 def _version_key(row_key: str | None, fingerprint: str) -> str:
     """Return a key for one version of a file, since several versions can have the same row key."""
     return f"{row_key} {fingerprint}"
-
-
-@dataclass(frozen=True, slots=True)
-class Describer:
-    settings: ConsumerSettings
-    selector: str
-
-    @property
-    def place(self) -> str:
-        return self.settings.service or self.settings.consumer
-
-    def command(self, *words: str) -> str:
-        return suggest(*words, selector=self.selector)
-
-    def row(self, row: InboxRow, *, has_left_dlq: bool) -> FoundEvent:
-        """Describe an event by its inbox row. If its message has left the dead-letter queue, say how to rerun it."""
-        decision = row.operator_decision
-        is_replaced = decision is None and row.awaits_replacement
-        event = FoundEvent(
-            place=self.place,
-            time=max(row.updated_at, deleted_at(row) or 0.0),
-            first_seen_at=row.first_seen_at,
-            state=decision or row.display.label,
-            tenant_id=row.tenant_id or (tenant_of(row) if decision and tenant_of(row) != NO_TENANT else None),
-            event_type=row.event_type,
-            event_id=row.message_id,
-            size=row.payload_bytes,
-            reason=None if decision or is_replaced or row.status is Status.PAUSED else row.display.code,
-            note=Note(Remark.REPLACEMENT_QUEUED) if is_replaced else None,
-            domain_ref=domain_ref_in(row.kept_message.rebuilt_body),
-            sqs_message_id=row.sqs_message_id,
-            row_key=row.key,
-            committed_items=committed_items(row),
-        )
-        event = self.with_file(event, *object_of_row(row))
-        if event.finished:
-            return event
-        name = row.message_id if row.message_id and not row.message_id.startswith("-") else row.key  # not an option
-        show = self.command("inbox show", *(["--tenant", row.tenant_id] if row.tenant_id else []), name)
-        if not has_left_dlq:
-            return replace(event, command=show)
-        if row.kept_message.is_readable:
-            rerun = self.command("inbox rerun", "--tenant", row.tenant_id or "", "--id", name)
-            return replace(event, note=Note(Remark.LEFT_DLQ), command=rerun)
-        note = Note(Remark.LEFT_DLQ_WITHOUT_COPY, why=why_no_copy(row, self.settings), remedy=how_to_finish(row))
-        return replace(event, note=note, command=show)
-
-    def outdated(
-        self, message: DeadLetteredMessage, row: InboxRow, remark: Remark, *, has_left_dlq: bool
-    ) -> FoundEvent:
-        """Describe an event by its row, which is newer than this dead letter. ``remark`` mentions the dead letter."""
-        event = self.row(row, has_left_dlq=has_left_dlq)
-        note = Note(remark)
-        if event.finished or row.awaits_replacement:  # `dlq show` says what to do with the message
-            return replace(event, note=note, dlq_message_id=message.id, command=self.command("dlq show", message.id))
-        return event if has_left_dlq else replace(event, note=note)
-
-    def failure(self, message: DeadLetteredMessage, row: InboxRow | None, remark: Remark | None) -> FoundEvent:
-        """Describe a dead letter that is a current failure. ``row`` is None unless it's about this message."""
-        if message.is_conflict:
-            remark = Remark.OTHER_CONTENT
-        event = FoundEvent(
-            place=self.place,
-            time=max(message.dead_lettered_at, row.updated_at if row else 0.0),
-            first_seen_at=row.first_seen_at if row else message.dead_lettered_at,
-            state="DEAD_LETTERED",
-            tenant_id=message.known_tenant,
-            event_type=message.known_type,
-            event_id=message.event_id,
-            size=message.payload_bytes if message.envelope else None,
-            reason=message.reason,
-            note=Note(remark) if remark else None,
-            domain_ref=dict(message.envelope.domain_ref) if message.envelope else None,
-            sqs_message_id=message.delivery.first_message_id,
-            row_key=row.key if row else None,
-            dlq_message_id=message.id,
-            committed_items=committed_items(row),
-            command=self.command("dlq show", message.id),
-        )
-        return self.with_file(event, *object_of_message(message))
-
-    def with_file(self, event: FoundEvent, bucket: str | None, key: str | None) -> FoundEvent:
-        location = location_with(self.settings, bucket, key)
-        once_per_name = location is not None and location.once_per == "name"
-        return replace(event, file=address_of(self.settings, bucket, key), once_per_name=once_per_name)
 
 
 def why_outdated(message: DeadLetteredMessage) -> Remark | None:
@@ -314,10 +267,3 @@ def why_outdated(message: DeadLetteredMessage) -> Remark | None:
         return Remark.OBSOLETE_COPY if is_own or message.reason == COMPLETED else None
     is_retried = (row.status is Status.RUNNING or row.awaits_retry) and row.sqs_message_id not in message.ids
     return Remark.ANOTHER_COPY if is_own and (is_retried or row.awaits_replacement) else None
-
-
-def domain_ref_in(body: str | None) -> Mapping[str, str | int] | None:
-    try:
-        return dict(json.loads(body or "").get("domainRef", {}))
-    except AttributeError, TypeError, ValueError:
-        return None

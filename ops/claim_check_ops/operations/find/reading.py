@@ -1,9 +1,10 @@
 """The shared state of a ``find`` search: its criteria, its row limit, and its warnings about what wasn't searched."""
 
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -40,6 +41,9 @@ class Meter:
         if self._read // _PROGRESS_ROWS > before // _PROGRESS_ROWS:
             self._on_progress(self._read)
 
+    def restarted(self) -> Meter:
+        return Meter(self._most, self._on_progress)
+
     def each[Row](self, rows: Iterable[Row]) -> Iterator[Row]:
         for row in rows:
             self.add(1)
@@ -48,9 +52,13 @@ class Meter:
 
 @dataclass(kw_only=True)
 class Reading:
-    """A search in progress. ``tenants_seen`` includes those that didn't match. Times are epoch seconds."""
+    """A search in progress. ``tenants_seen`` includes those that didn't match. Times are epoch seconds.
+
+    ``correlations`` isn't part of the ``selection``, which the commands that change events share.
+    """
 
     selection: Selection
+    correlations: Collection[str] = ()
     since: float | None
     before: float | None
     now: float
@@ -64,8 +72,40 @@ class Reading:
     def any_time(self) -> list[str]:
         """The CLI arguments that repeat this search without its time range."""
         selection = self.selection
-        options = {"--tenant": selection.tenants, "--type": selection.types, "--id": selection.ids}
+        options = {
+            "--tenant": selection.tenants,
+            "--type": selection.types,
+            "--id": selection.ids,
+            "--correlation": self.correlations,
+        }
         return ["find", *(word for option, values in options.items() for value in values for word in (option, value))]
+
+    def has_correlation(self, correlation_id: str | None) -> bool:
+        return not self.correlations or correlation_id in self.correlations
+
+    def read_table[Row](
+        self,
+        meter: Meter,
+        *,
+        unfinished: Callable[[Meter], Iterable[Row]],
+        changed_rows: Callable[..., Iterable[Row]],
+    ) -> Iterator[Row]:
+        """Yield the rows of an inbox or outbox that may match, some more than once.
+
+        The unfinished rows come from an index, and are read first, so that the row limit cuts off only finished ones.
+        But a conversation is a few rows among everyone's timers and failures, and only the scan can filter for it. Its
+        scan therefore covers any time, and the index is read only if the scan doesn't reach its end.
+        """
+        scan = partial(changed_rows, tenants=self.selection.tenants, on_skipped=meter.add)
+        if not self.correlations:
+            yield from unfinished(meter)
+            yield from meter.each(scan(after=self.since or 0.0))
+            return
+        try:
+            yield from meter.each(scan(after=0.0, correlations=self.correlations))
+        except _BoundReached, ClaimCheckError:
+            yield from unfinished(meter.restarted())
+            raise
 
     @contextmanager
     def part(self, place: str, store: str, *, optional: bool = False) -> Iterator[Meter]:

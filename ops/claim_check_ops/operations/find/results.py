@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
+from claim_check_ops.operations.events.malformed import UnverifiedIds
 from claim_check_ops.operations.find.wording import GapKind, Omission, PartialLoad, Remark
 from claim_check_ops.operations.notes import Note
 
@@ -34,7 +35,10 @@ class FoundEvent:
         place: The consumer's or outbox's name, as `claim-check status` prints it.
         time: When the event last changed.
         first_seen_at: When the event was first received, staged in an outbox, or uploaded to S3 as a file.
+        published_at: When the event was published. Only a conversation has it.
         due_at: When a delayed event that is still waiting in an outbox is due.
+        destination: The name of the destination that an outbox sends the event to.
+        unverified: The IDs in the body of a message that the consumer couldn't decode.
         size: The payload's size in bytes.
         reason: The code of the last error.
         note: A remark about the state, for example that an obsolete copy is in the dead-letter queue.
@@ -51,11 +55,15 @@ class FoundEvent:
     kind: Literal["consumer", "outbox"] = "consumer"
     time: float
     first_seen_at: float
+    published_at: float | None = None
     due_at: float | None = None
+    destination: str | None = None
     state: str
     tenant_id: str | None = None
     event_type: str | None = None
     event_id: str | None = None
+    correlation_id: str | None = None
+    unverified: UnverifiedIds | None = None
     size: int | None = None
     reason: str | None = None
     note: Note[Remark] | None = None
@@ -88,7 +96,21 @@ class FoundEvent:
 
     @property
     def ids(self) -> set[str]:
-        return set(filter(None, (self.event_id, self.row_key, self.sqs_message_id, self.dlq_message_id)))
+        unverified = self.unverified.event_id if self.unverified else None
+        return set(filter(None, (self.event_id, unverified, self.row_key, self.sqs_message_id, self.dlq_message_id)))
+
+    @property
+    def shown_id(self) -> str | None:
+        unverified = _marked(self.unverified.event_id if self.unverified else None)
+        return self.event_id or unverified or self.dlq_message_id or self.sqs_message_id
+
+    @property
+    def shown_tenant(self) -> str | None:
+        return self.tenant_id or _marked(self.unverified.tenant_id if self.unverified else None)
+
+
+def _marked(unverified: str | None) -> str | None:
+    return unverified and f"{unverified} (unverified)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +140,8 @@ class SearchResult:
     """The result of a search.
 
     Attributes:
-        events: The matching events, newest first.
+        events: The matching events, newest first, unless ``is_conversation``.
+        is_conversation: Whether they were selected by correlation ID, and so are in the order of publishing.
         gaps: Everything that the search didn't cover, such as a table that couldn't be read.
         caveats: The entries of ``gaps`` that could change this search's result, and so are shown as warnings.
         searched: The names of the consumers and outboxes that were searched.
@@ -130,6 +153,7 @@ class SearchResult:
     searched: Sequence[str]
     caveats: Sequence[Gap] = ()
     other_tenants: Sequence[str] = ()
+    is_conversation: bool = False
 
     @property
     def complete(self) -> bool:
@@ -139,6 +163,12 @@ class SearchResult:
     def may_be_unreadable(self) -> bool:
         """Whether a dead letter could be a match, but lacks the ID or the tenant that would tell."""
         return any(gap.kind in {"no id", "no tenant"} for gap in self.caveats)
+
+    @property
+    def tenants_in_conversation(self) -> list[str]:
+        """The tenants of a conversation, if it has several. They may only happen to use the same correlation ID."""
+        tenants = sorted({event.tenant_id for event in self.events if event.tenant_id})
+        return tenants if self.is_conversation and len(tenants) > 1 else []
 
     @property
     def partial_loads(self) -> list[Note[PartialLoad]]:

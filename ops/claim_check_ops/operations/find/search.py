@@ -5,7 +5,7 @@ The search writes nothing. It receives SQS messages only from dead-letter queues
 
 import time
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from difflib import SequenceMatcher
@@ -15,6 +15,7 @@ from typing import Final
 
 from claim_check import inbox_stores
 from claim_check.errors import ClaimCheckError
+from claim_check.inbox import InboxRow
 from claim_check.outbox import wiring
 from claim_check.outbox.rows import OutboxRow, own_destinations
 from claim_check.spec import tables
@@ -24,9 +25,11 @@ from claim_check_ops.discovery.inventory import Inventory, WorkersUnknown, unrea
 from claim_check_ops.operations.defaults import MAX_SEARCH_ROWS
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.operations.find.consumers import ConsumerSearch, domain_ref_in
+from claim_check_ops.operations.find.consumers import ConsumerSearch
+from claim_check_ops.operations.find.conversation import in_published_order
+from claim_check_ops.operations.find.describer import domain_ref_in
 from claim_check_ops.operations.find.files import read_files, stray_files
-from claim_check_ops.operations.find.reading import Reading
+from claim_check_ops.operations.find.reading import Meter, Reading
 from claim_check_ops.operations.find.results import NOT_RECEIVED, FoundEvent, Gap, SearchResult, is_named
 from claim_check_ops.operations.find.wording import Omission, Remark
 from claim_check_ops.operations.notes import Note
@@ -49,6 +52,7 @@ def search(
     tenants: Collection[str] = (),
     ids: Collection[str] = (),
     types: Collection[str] = (),
+    correlations: Collection[str] = (),
     since: float | None = None,
     before: float | None = None,
     max_rows: int = MAX_SEARCH_ROWS,
@@ -58,7 +62,8 @@ def search(
     """Find the events that match all the criteria.
 
     An event must have been first seen before ``before``, and last updated at or after ``since``. Both are epoch
-    seconds. ``ids`` can also contain a file's name, key, or ``s3://`` address.
+    seconds. ``ids`` can also contain a file's name, key, or ``s3://`` address. ``correlations`` are correlation IDs,
+    which uploaded files don't have, so no bucket is searched then.
 
     A store that can't be read, or has more than ``max_rows`` rows, is reported as a gap in the result.
 
@@ -70,6 +75,7 @@ def search(
     """
     reading = Reading(
         selection=Selection(tenants=tenants, ids=ids, types=types),
+        correlations=correlations,
         since=since,
         before=before,
         now=time.time(),
@@ -87,7 +93,7 @@ def search(
         elif isinstance(component, Outbox):
             searched.append(component.name)
             events += search_outbox(reading, component)
-        elif isinstance(component, Ingest):
+        elif isinstance(component, Ingest) and not correlations:
             command = suggest("ingest reconcile", selector=component.selector)
             reading.gaps.append(Gap(component.name, Note(Omission.INGEST, bucket=component.settings.bucket), command))
     if catalog.is_limited_by_shell(target):
@@ -95,10 +101,15 @@ def search(
     elif target.is_empty:
         _check_inventory(reading, catalog.inventory)
     events += _search_consumers(reading, consumers, partial(catalog.archive_bucket, target=target))
-    known = {identity for event in events for identity in event.ids}  # finding a name can list a whole bucket
-    events += stray_files(reading, consumers, [identity for identity in ids if identity not in known])
+    if correlations:
+        events = in_published_order(events)
+    else:
+        known = {identity for event in events for identity in event.ids}  # finding a name can list a whole bucket
+        events += stray_files(reading, consumers, [identity for identity in ids if identity not in known])
+        events.sort(key=lambda event: event.time, reverse=True)
     return SearchResult(
-        events=sorted(_with_domain_refs(events), key=lambda event: event.time, reverse=True),
+        events=list(_with_domain_refs(events)),
+        is_conversation=bool(correlations),
         gaps=reading.gaps,
         caveats=caveats_among(reading.gaps, events, reading.selection),
         searched=sorted([*(one.name for one in consumers), *searched]),
@@ -134,7 +145,7 @@ def _search_consumers(
         if settings.dlq_url is not None:
             with reading.part(consumer.name, "the dead-letter queue"):
                 consumer.read_dead_letters(archive_of(settings.dlq_url), with_rows=settings.inbox_table in readable)
-        if settings.inbox_table in readable:
+        if settings.inbox_table in readable and not reading.correlations:
             read_files(consumer, inbox_stores.inbox_table(settings.inbox_table), all_locations=all_locations)
     return [event for consumer in consumers for event in consumer.events()]
 
@@ -142,20 +153,25 @@ def _search_consumers(
 def _read_inbox(reading: Reading, table: str, consumers: Sequence[ConsumerSearch]) -> bool:
     selection = reading.selection
     readable = False
+
+    def unfinished(meter: Meter) -> Iterator[InboxRow]:
+        nonlocal readable
+        for consumer in consumers:
+            name = consumer.settings.consumer
+            yield from selection.event_ids.rows_by_key(inbox, [name], selection.tenants)
+            yield from meter.each(inbox.open_rows(name))
+        readable = True
+
     with reading.part(", ".join(consumer.name for consumer in consumers), "the inbox") as meter:
         inbox = inbox_stores.inbox_table(table)
-        for consumer in consumers:  # read unfinished rows first, so that the row limit only cuts off finished ones
-            name = consumer.settings.consumer
-            for row in selection.event_ids.rows_by_key(inbox, [name], selection.tenants):
-                consumer.add_row(row)
-            for row in meter.each(inbox.open_rows(name)):
-                readable = True
-                consumer.add_row(row)
-        readable = True
-        changed = inbox.changed_rows(after=reading.since or 0.0, tenants=selection.tenants, on_skipped=meter.add)
-        for row in meter.each(changed):
+        for row in reading.read_table(meter, unfinished=unfinished, changed_rows=inbox.changed_rows):
+            readable = True
             for consumer in consumers:
                 consumer.add_row(row)
+        readable = True
+        for consumer in consumers:
+            if reading.correlations and consumer.settings.dlq_url is None:
+                consumer.add_blocking_rejections(inbox, meter.restarted())
     return readable
 
 
@@ -172,6 +188,8 @@ def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> lis
     """Return the known tenants that are closest to a ``--tenant`` that was never seen, and so may be misspelled."""
     wanted = set(reading.selection.tenants)
     seen = set(reading.tenants_seen)
+    if reading.correlations:  # the scan has left out the tenant's other events
+        return []
     if wanted <= seen or any(gap.kind == "failed" for gap in reading.gaps):
         return []
     for consumer in consumers:
@@ -231,33 +249,29 @@ def search_outbox(reading: Reading, outbox: Outbox) -> list[FoundEvent]:
     selection = reading.selection
     rows: dict[str, OutboxRow] = {}
 
-    def add(row: OutboxRow) -> None:
-        reading.tenants_seen.add(row.tenant_id)
-        if (destinations is None or row.destination in destinations) and selection.has_outbox_row(row):
-            rows[row.key] = row
-
-    with reading.part(name, "the outbox") as meter:
-        store = wiring.outbox_table(settings.table)
-        destinations = own_destinations(store, settings)
+    def unfinished(meter: Meter) -> Iterator[OutboxRow]:
         keys = [
             tables.outbox_key(destination=destination, tenant_id=tenant, id_hash=hashed)
             for destination, tenant, hashed in product(
                 settings.destinations, selection.tenants, selection.event_ids.hashes
             )
         ]
-        for row in store.rows(keys).values():
-            add(row)
-        for state in ("FAILED", "PENDING"):  # read first, so that the row limit only cuts off finished rows
-            for row in meter.each(store.open_rows(state, destinations)):
-                add(row)
+        yield from store.rows(keys).values()
+        for state in ("FAILED", "PENDING"):
+            yield from meter.each(store.open_rows(state, destinations))
         scheduled = store.open_rows("SCHEDULED", destinations)
-        for row in islice(scheduled, min(_DELAYED_ROWS, reading.max_rows)):
-            add(row)
+        yield from islice(scheduled, min(_DELAYED_ROWS, reading.max_rows))
         if reading.since and any(scheduled):  # the scan finds only those of the rest that are in the time range
             reading.gaps.append(Gap(name, Note(Omission.OLDER_DELAYED), suggest(*reading.any_time)))
-        changed = store.changed_rows(after=reading.since or 0.0, tenants=selection.tenants, on_skipped=meter.add)
-        for row in meter.each(changed):
-            add(row)
+
+    with reading.part(name, "the outbox") as meter:
+        store = wiring.outbox_table(settings.table)
+        destinations = own_destinations(store, settings)
+        for row in reading.read_table(meter, unfinished=unfinished, changed_rows=store.changed_rows):
+            reading.tenants_seen.add(row.tenant_id)
+            is_own = destinations is None or row.destination in destinations
+            if is_own and selection.has_outbox_row(row) and reading.has_correlation(row.correlation_id):
+                rows[row.key] = row
     reading.note_expiry(name, settings.ttl_seconds)
     events = [_event(row, name, outbox.selector, reading) for row in rows.values()]
     return reading.in_range(name, events, command=suggest(*reading.any_time))
@@ -273,6 +287,8 @@ def _event(row: OutboxRow, name: str, option: str, reading: Reading) -> FoundEve
         tenant_id=row.tenant_id,
         event_type=row.event_type,
         event_id=row.message_id,
+        correlation_id=row.correlation_id,
+        destination=row.destination,
         size=row.payload_bytes,
         domain_ref=domain_ref_in(row.body),
         sqs_message_id=row.sqs_message_id,

@@ -77,6 +77,7 @@ class Omission(Code):
     OLDER_DELAYED = "older", "Delayed events may be waiting that were staged before the time range."
     NO_TENANT = "no tenant", "{count:dead-lettered message names|dead-lettered messages name} no tenant."
     NO_ID = "no id", "{count:dead-lettered message has|dead-lettered messages have} no readable ID."
+    NO_CORRELATION = "no id", "{count:rejected message has|rejected messages have} no readable correlation ID."
     LIMITED_BY_SHELL = "elsewhere", "{why}"
     BUCKET_FAILED = "elsewhere", "Could not search {store}: {error}."
     BUCKET_LIMIT = "elsewhere", "The search of {store} stopped at its limit of {limit:row|rows}."

@@ -13,6 +13,7 @@ from claim_check_ops.cli.find import _summary
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.consumers import ConsumerSearch
+from claim_check_ops.operations.find.conversation import in_published_order
 from claim_check_ops.operations.find.reading import Reading
 from claim_check_ops.operations.find.results import FoundEvent, Gap, SearchResult
 from claim_check_ops.operations.find.search import caveats_among
@@ -36,9 +37,10 @@ def world(tmp_path, monkeypatch):
     return world
 
 
-def search_of_inbox(world, on_progress=lambda _: None, ids=()):
+def search_of_inbox(world, on_progress=lambda _: None, ids=(), correlations=()):
     reading = Reading(
         selection=Selection(ids=ids),
+        correlations=correlations,
         since=None,
         before=None,
         now=world.clock.now(),
@@ -176,6 +178,35 @@ def test_a_generated_key_in_a_former_bucket_is_not_shown_as_a_file(world):
     key = object_key(tenant_id="acme", event_type="Sent", idempotency_key="e-1", sha256="0" * 64)
     world.table.rows[row.key] = replace(row, payload_bucket="former-bucket", payload_key=key)
     assert [event.file for event in events(world, ids=[row.message_id])] == [None]
+
+
+def test_a_conversation_has_its_archived_dead_letters(world):
+    for name in ("ours", "theirs"):
+        world.die(world.send(replace(world.envelope(b"1", identity=name, inline=True), correlation_id=name)))
+    world.archive_all()
+    world.table.rows.clear()
+    assert [(event.event_id, event.state) for event in events(world, correlations=["ours"])] == [
+        ("ours", "DEAD_LETTERED")
+    ]
+
+
+def test_a_delayed_event_keeps_its_place_in_a_conversation_once_it_is_sent():
+    def line(name, place, at, **more):
+        return FoundEvent(place=place, time=at, first_seen_at=at, state="COMPLETED", event_id=name, **more)
+
+    found = [
+        line("timer", "orders", 51, published_at=10),
+        line("timer", "outbox", 50, kind="outbox"),
+        line("no time", "orders", 30),
+        line("slow", "orders", 60, published_at=20),
+    ]
+    ordered = [(event.event_id, event.place, event.published_at) for event in in_published_order(found)]
+    assert ordered == [
+        ("slow", "orders", 20),
+        ("no time", "orders", 30),
+        ("timer", "outbox", 50),
+        ("timer", "orders", 50),
+    ]
 
 
 # --- Gaps -------------------------------------------------------------------------------------------------------------

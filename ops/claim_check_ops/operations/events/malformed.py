@@ -1,0 +1,48 @@
+"""Reads what it can from a message that the consumer couldn't decode."""
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Self
+
+from claim_check.errors import InvalidEnvelope
+from claim_check.foreign.extended_client import unwrapped
+from claim_check.messages.delivery import Delivery
+from claim_check.messages.json_fields import name_field, text_field
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnverifiedIds:
+    """The valid IDs in the body of a rejected message.
+
+    They're only for searching. The consumer never accepted them, and they may be those of another event or tenant, so
+    they must not select anything that a command changes.
+    """
+
+    event_id: str | None = None
+    tenant_id: str | None = None
+    correlation_id: str | None = None
+
+    @classmethod
+    def of(cls, fields: Mapping[str, Any]) -> Self | None:
+        ids = cls(
+            event_id=_if_valid(text_field, fields, "messageId"),
+            tenant_id=_if_valid(name_field, fields, "tenantId"),
+            correlation_id=_if_valid(text_field, fields, "correlationId"),
+        )
+        return None if ids == cls() else ids
+
+
+def fields_in(delivery: Delivery) -> Mapping[str, Any]:
+    """Return the fields of a message's body, inside any SNS notification. There are none unless it's a JSON object."""
+    with suppress(InvalidEnvelope):
+        if isinstance(document := unwrapped(delivery).document, dict):
+            return document
+    return {}
+
+
+def _if_valid(read: Callable[[Mapping[str, Any], str], str], fields: Mapping[str, Any], name: str) -> str | None:
+    try:
+        return read(fields, name)
+    except InvalidEnvelope:
+        return None
