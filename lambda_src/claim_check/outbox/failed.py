@@ -40,6 +40,9 @@ class FailedRows:
     def rows(self, state: OutboxState = "FAILED") -> Iterator[OutboxRow]:
         return self._store.open_rows(state, self._destinations)
 
+    def row(self, key: str) -> OutboxRow | None:
+        return self._store.rows([key]).get(key)
+
     def delayed_rows(self) -> Iterator[OutboxRow]:
         now = self._runtime.now()
         return (row for row in self.rows("PENDING") if row.due_at > now)
@@ -83,7 +86,7 @@ class FailedRows:
 
     def _row(self, key: str, *states: OutboxState) -> OutboxRow | Decided:
         """Return this outbox's row if it's in one of ``states``, or else a string that says why it's skipped."""
-        row = self._store.rows([key]).get(key)
+        row = self.row(key)
         if row is not None and unknown_state_of(row):
             return "unknown state"
         if row is None or row.state not in states:

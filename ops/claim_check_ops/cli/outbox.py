@@ -113,8 +113,10 @@ def retry(
     """
     _check_selection(keys, every=every)
     with exit_codes(failed=WRONG_USE):
-        decided = outbox.retry(_failed_rows(target), keys or None)
-    _show_decisions(decided, _decision_lines(decided), as_json=as_json)
+        failed = _failed_rows(target)
+        decided = outbox.retry(failed, keys or None)
+        lines = _decision_lines(failed, decided)
+    _show_decisions(decided, lines, as_json=as_json)
 
 
 @app.command()
@@ -138,10 +140,10 @@ def discard(
         failed = _failed_rows(target)
         keys = keys or outbox.keys_in_group_order(failed.rows())
         if dry_run:
-            _preview_discarding({key: failed.discardable(key) for key in keys}, as_json=as_json)
+            _preview_discarding(failed, {key: failed.discardable(key) for key in keys}, as_json=as_json)
         else:
             decided = outbox.discard(failed, keys)
-            _show_decisions(decided, _discard_lines(decided), as_json=as_json)
+            _show_decisions(decided, _decision_lines(failed, decided), as_json=as_json)
 
 
 @app.command()
@@ -179,24 +181,17 @@ def _check_selection(keys: Sequence[str] | None, *, every: bool) -> None:
         raise typer.BadParameter("name the keys of rows, or use --all", param_hint="KEY")
 
 
-def _decision_lines(decided: Mapping[str, Decided]) -> list[str]:
-    lines = [f"{key}: {what}" for key, what in decided.items()] or ["There are no failed messages."]
-    return lines + [meaning for what, meaning in outbox.MEANINGS.items() if what in decided.values()]
-
-
-def _discard_lines(decided: Mapping[str, Decided]) -> list[str]:
-    """Like `_decision_lines`, but avoid the words "not failed", because a scheduled message can be discarded too."""
-    unknown = [key for key, what in decided.items() if what == "not failed"]
-    if not unknown:
-        return _decision_lines(decided)
-    others = {key: what for key, what in decided.items() if what != "not failed"}
-    return [
-        *(_decision_lines(others) if others else ()),
-        *(f"{key}: not the key of a scheduled or failed row" for key in unknown),
-        "This command takes a row's key, not an event ID, and can't stop a message that is pending or was sent.",
-        "Fix: look up the event's state, and the command to run next:",
-        *terminal.wrapped_command(suggest("find", id=unknown, selector=""), indent=4),
+def _decision_lines(failed: FailedRows, decided: Mapping[str, Decided]) -> list[str]:
+    outcomes = outbox.in_words(failed, decided)
+    lines = [
+        f"{key}: unchanged, because {words}" if decided[key] == "not failed" else f"{key}: {words}"
+        for key, words in outcomes.items()
     ]
+    lines += [meaning for what, meaning in outbox.MEANINGS.items() if what in decided.values()]
+    if unknown := [key for key, words in outcomes.items() if words == outbox.NO_ROW]:
+        lines.append("This command takes a row's key, not an event ID. Fix: look up the event, and its next command:")
+        lines += terminal.wrapped_command(suggest("find", id=unknown, selector=""), indent=4)
+    return lines or ["There are no failed messages."]
 
 
 def _show_decisions(decided: Mapping[str, Decided], lines: Sequence[str], *, as_json: bool) -> None:
@@ -205,11 +200,11 @@ def _show_decisions(decided: Mapping[str, Decided], lines: Sequence[str], *, as_
         raise typer.Exit(terminal.FAILED)
 
 
-def _preview_discarding(found: Mapping[str, OutboxRow | Decided], *, as_json: bool) -> None:
+def _preview_discarding(failed: FailedRows, found: Mapping[str, OutboxRow | Decided], *, as_json: bool) -> None:
     """List what would be discarded. Exit with 1 if anything is selected, so that a script notices a missing --go."""
     rows = [outbox.UnsentMessage.of(row) for row in found.values() if isinstance(row, OutboxRow)]
     others = {key: what for key, what in found.items() if not isinstance(what, OutboxRow)}
-    parts: list[Table | str] = [*_discard_lines(others)] if others or not rows else []
+    parts: list[Table | str] = [*_decision_lines(failed, others)] if others or not rows else []
     if rows:
         advice = f"Nothing was discarded. To discard {counted(len(rows), 'message')} for good, add --go."
         parts = [terminal.table(None, _HEADINGS, map(_cells, rows)), *parts, advice]

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import reduce
 from itertools import compress
+from typing import Final
 
 import typer
 from rich.console import Console
@@ -19,7 +20,11 @@ from claim_check_ops.operations.dlq.summaries import PARTICIPLES, by_cause, esti
 from claim_check_ops.operations.dlq.views import Verb
 from claim_check_ops.operations.events.redaction import without_values
 from claim_check_ops.shell import terminal
+from claim_check_ops.shell.suggestions import suggest
+from claim_check_ops.shell.terminal import offer
 from claim_check_ops.shell.text import common_text, counted, format_size
+
+_CAUSES_OFFERED: Final = 5
 
 
 def plan_table(planned: Sequence[Planned], verb: Verb = "redrive") -> Table:
@@ -37,6 +42,16 @@ def plan_table(planned: Sequence[Planned], verb: Verb = "redrive") -> Table:
     headings = "action", "why", "queue", ">messages", ">payload", "explanation"
     is_used = [not rows or any(row[column] for row in rows) for column in range(len(headings))]
     return terminal.table("Plan", compress(headings, is_used), (compress(row, is_used) for row in rows))
+
+
+def leads_to_staying(preview: Preview) -> Iterator[str]:
+    """Say how to reach the dead letters that a plan's table only counts."""
+    causes = by_cause(preview.with_action("stay"))
+    for code, _, messages in causes[:_CAUSES_OFFERED]:
+        purpose = f"To see {'the message' if len(messages) == 1 else 'one of those'} left as {code}:"
+        yield from offer(purpose, suggest("dlq show", messages[0].id))
+    if sum(len(cause.messages) for cause in causes) > min(len(causes), _CAUSES_OFFERED):
+        yield "To list every message that is left, with its reason, add --json."
 
 
 def how_to_start(preview: Preview, limit: Limit, verb: Verb = "redrive") -> str:

@@ -18,7 +18,6 @@ DONE: Final[frozenset[Decided]] = frozenset({"retried", "hurried", "discarded"})
 MEANINGS: Final[Mapping[Decided, str]] = {
     "retried": "The next sweep sends retried messages.",
     "hurried": "A hurried message's backoff has ended. The next sweep sends it, after any earlier ones of its group.",
-    "not failed": "A message that has not failed is pending or scheduled, was sent or discarded, or does not exist.",
     "unknown state": "A row in an unknown state was written by a newer version, or is damaged.",
     "of another outbox": "To change a message in another outbox, select that outbox with --outbox.",
     "too old": (
@@ -30,6 +29,26 @@ MEANINGS: Final[Mapping[Decided, str]] = {
         "Producer, keeping its IDs. Only then discard the message, because that lets its FIFO group continue."
     ),
 }
+NO_ROW: Final = "no row has this key"
+_STATES: Final = {
+    "SENT": "it has already been sent",
+    "DISCARDED": "it has already been discarded",
+    "PENDING": "it is pending, so the relay will send it",
+    "FAILED": "it has just failed",
+}
+
+
+def state_in_words(row: OutboxRow | None) -> str:
+    if row is None:
+        return NO_ROW
+    if row.state == "SCHEDULED":
+        return f"it is scheduled for {iso(row.due_at)}"
+    return _STATES.get(row.state, "its state is unknown")
+
+
+def in_words(failed: FailedRows, decided: Mapping[str, Decided]) -> dict[str, str]:
+    """Return each row's outcome. A row that was in the wrong state is read again, to say which state that is."""
+    return {key: state_in_words(failed.row(key)) if what == "not failed" else what for key, what in decided.items()}
 
 
 def open_outbox(settings: RelaySettings) -> FailedRows:

@@ -25,7 +25,8 @@ from claim_check_ops.shell.text import (
     without_fix,
 )
 
-_UNITS: Final = ((86_400, "day"), (3600, "hour"), (60, "minute"))
+_UNITS: Final = ((86_400, "day", 2), (3600, "hour", 2), (60, "minute", 1))
+"""Each unit's seconds, its name, and the least count that it's used for. "1 day" could otherwise mean 47 hours."""
 _CLOCKS_DIFFER_SECONDS: Final = 5
 _ERROR_CHARACTERS: Final = 200
 _SPACES_AND_JOINERS: Final = re.compile(r"[\xa0\u1680\u2000-\u200d\u202f\u205f\u3000]")
@@ -118,8 +119,8 @@ def utc(exact: str) -> str:
 
 
 def _ago(seconds: float) -> str:
-    for size, unit in _UNITS:
-        if count := int(abs(seconds) // size):
+    for size, unit, least in _UNITS:
+        if (count := int(abs(seconds) // size)) >= least:
             return f"{counted(count, unit)} ago" if seconds > 0 else f"in {counted(count, unit)}"
     return "in less than a minute" if seconds < -_CLOCKS_DIFFER_SECONDS else "just now"
 

@@ -14,7 +14,7 @@ from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import BytesPerSecond, DryRun, Rate
 from claim_check_ops.shell.terminal import AsJson
 lazy from claim_check_ops.cli.dlq.queue import exit_if_incomplete, opened, warn_of_unseen
-lazy from claim_check_ops.cli.resending import how_to_start, plan_table, sending_progress, show_report
+lazy from claim_check_ops.cli.resending import how_to_start, leads_to_staying, plan_table, sending_progress, show_report
 lazy from claim_check_ops.operations.dlq import views
 lazy from claim_check_ops.operations.dlq.announcement import stop_all
 lazy from claim_check_ops.operations.dlq.pace import Limit
@@ -119,7 +119,7 @@ def _show_preview(plan: Plan, preview: Preview, *, as_json: bool) -> None:
     summary = views.summary(sample, to_read_all="to preview them too, leave out --limit")
     role = [str(plan.dlq.role)] if preview.has_claims else []
     start = how_to_start(preview, plan.options.limit)
-    parts: list[Table | str] = [*tables, summary, *role, *preview.fifo_warnings, start]
+    parts: list[Table | str] = [*tables, *leads_to_staying(preview), summary, *role, *preview.fifo_warnings, start]
     terminal.show(partial(_preview_document, plan, preview), *parts, as_json=as_json)
     warn_of_unseen(sample, as_json=as_json)
     exit_if_incomplete(sample, failed=not preview.succeeded)

@@ -18,7 +18,7 @@ lazy from claim_check_ops.operations.dlq.groups import suggests_replace
 lazy from claim_check_ops.operations.dlq.listing import show_message
 lazy from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
 lazy from claim_check_ops.operations.dlq.queue import DeadLetterQueue
-lazy from claim_check_ops.operations.dlq.summaries import REDRIVE_NEEDS_A_CHANGE, why_it_stays
+lazy from claim_check_ops.operations.dlq.summaries import REDRIVE_NEEDS_A_CHANGE, what_to_do, why_it_stays
 lazy from claim_check_ops.operations.events.dead_letters import Unreadable
 
 
@@ -66,7 +66,7 @@ def _next_commands(dlq: DeadLetterQueue, step: Planned) -> Iterator[str]:
     if is_readable:
         yield from offer(*views.log_advice(dlq, message))
     if step.action == "stay":
-        yield why_it_stays(step)
+        yield from filter(None, (why_it_stays(step), what_to_do(step)))
     elif step.action == "send" and step.is_about_uploads:
         yield f"Before you redrive it: {step.text}."
     if is_readable:

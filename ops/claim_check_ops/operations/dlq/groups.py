@@ -10,6 +10,7 @@ from typing import Final, Literal, NamedTuple
 from claim_check.errors import ErrorCode
 from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner, why_obsolete
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.dlq.remedies import Remedy, remedy_for
 from claim_check_ops.operations.dlq.replacement import may_need_another_file
 from claim_check_ops.operations.dlq.uploads import is_by_name
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, Document, days_left, files_of
@@ -77,6 +78,7 @@ class Group:
         other_uploads: Sentences about other uploads of the same files.
         checked: How many messages a redrive was planned for. Of those, ``staying`` would stay.
         why: The codes that say why messages would stay, or are obsolete.
+        remedies: What to do about those that the consumer rejects.
         selection: The options that select the group, by name.
     """
 
@@ -108,6 +110,7 @@ class Group:
     staying: int
     unchecked: int
     why: Sequence[str]
+    remedies: Sequence[Remedy]
     retention_left_days: float | None
     redrive_left_days: float | None
 
@@ -295,6 +298,7 @@ class Groups:
             staying=len(staying),
             unchecked=unchecked,
             why=sorted({step.code for step in staying}.union(tally.obsolete_codes)),
+            remedies=list(dict.fromkeys(filter(None, map(remedy_for, staying)))),
             retention_left_days=days_left(tally.expires_at, self._dlq.runtime.now()),
             redrive_left_days=days_left(deadline, self._dlq.runtime.now()),
             selection=selection,

@@ -10,6 +10,7 @@ from claim_check_ops.operations.dlq.groups import Group
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import AT_LIMIT
 from claim_check_ops.operations.dlq.redrive import Estimate
+from claim_check_ops.operations.dlq.remedies import remedy_for
 from claim_check_ops.operations.dlq.report import Report, Stayed
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Verb, other_queues_left_out
 from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, LOAD_GIVEN_UP, NEWER_UPLOAD, REPLACED, ROW_EXPIRED
@@ -19,18 +20,6 @@ from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import common_text, counted, format_duration, format_size
 
 REDRIVE_NEEDS_A_CHANGE: Final = "A redrive sends the same file, so it helps only after the handler has changed."
-_SETTINGS_TO_CHANGE: Final[Mapping[str, str]] = {
-    ErrorCode.INVALID_ENVELOPE: (
-        "To accept another producer's messages, change the consumer's ForeignMessages, deploy, and redrive."
-    ),
-    ErrorCode.UNSUPPORTED_VERSION: (
-        "To accept another event type or version, add it to the pipeline's event_types, deploy, and redrive."
-    ),
-    ErrorCode.UNTRUSTED_REFERENCE: (
-        "If a message might be forged, follow docs/runbook.md#untrustedreference. Otherwise, add its tenant to the "
-        "pipeline's tenants, or its payload's location to ForeignMessages, deploy, and redrive."
-    ),
-}
 PARTICIPLES: Final = {"redrive": "redriven", "rerun": "rerun"}
 
 
@@ -41,6 +30,12 @@ def why_it_stays(step: Planned) -> str:
     if step.needs_setting:
         return f"A setting must change first: {step.text}."
     return f"{'A redrive holds it back' if step.must_be_named else 'It cannot be redriven'}: {step.text}."
+
+
+def what_to_do(step: Planned) -> str | None:
+    """Return the advice that follows `why_it_stays`, unless that has its own."""
+    remedy = None if step.needs_setting else remedy_for(step)
+    return remedy.sentence if remedy else None
 
 
 def group_facts(group: Group) -> Iterator[str]:
@@ -66,8 +61,7 @@ def redrive_outlook(group: Group) -> Iterator[str]:
     if group.is_obsolete:
         yield f"A redrive sends nothing, and deletes the obsolete messages{why}."
         return
-    changes = [change for code, change in _SETTINGS_TO_CHANGE.items() if code in group.why]
-    if changes:
+    if any(remedy.is_setting for remedy in group.remedies):
         why = f" with the consumer's current settings{why}"
     days = group.redrive_left_days
     is_too_late = group.can_be_sent_back == "no" and ErrorCode.MISSING_PAYLOAD in group.why
@@ -76,7 +70,7 @@ def redrive_outlook(group: Group) -> Iterator[str]:
         expiry = f" Retention ends in {format_duration(days * DAY_SECONDS)}."
     rest = f" The preview checks the other {group.unchecked:,}." if group.unchecked else ""
     yield f"{_verdict(group)}{why}.{rest}{expiry}"
-    yield from changes
+    yield from (remedy.sentence for remedy in group.remedies)
 
 
 def _verdict(group: Group) -> str:

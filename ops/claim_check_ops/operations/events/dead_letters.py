@@ -69,6 +69,7 @@ class DeadLetteredMessage:
         replaced: Whether the message is obsolete because an operator has replaced its payload with ``dlq replace``.
         was_waiting: Whether SQS moved the message while its handler was waiting.
         unverified: The IDs in the body of a message that has no ``envelope``. Only a search may read them.
+        is_meant_as_envelope: Whether a message that has no ``envelope`` looks like a faulty one, not another format.
     """
 
     delivery: Delivery
@@ -86,6 +87,7 @@ class DeadLetteredMessage:
     was_waiting: bool = False
     archived_at: float | None = None
     unverified: UnverifiedIds | None = None
+    is_meant_as_envelope: bool = False
 
     # --- Which message it is ------------------------------------------------------------------------------------------
 

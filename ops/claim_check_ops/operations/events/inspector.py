@@ -17,6 +17,7 @@ from claim_check.errors import (
     ReadRefused,
     Unavailable,
 )
+from claim_check.foreign.extended_client import is_envelope
 from claim_check.foreign.reading import for_decoder, recorded_translator, without_record
 from claim_check.inbox import InboxReader, InboxRow, Status
 from claim_check.inbox.rows import replaced_key
@@ -166,7 +167,7 @@ def _with_what_is_readable(message: DeadLetteredMessage) -> DeadLetteredMessage:
     if message.envelope is not None:
         return message
     fields = fields_in(message.delivery)
-    return replace(message, unverified=UnverifiedIds.of(fields))
+    return replace(message, unverified=UnverifiedIds.of(fields), is_meant_as_envelope=is_envelope(fields))
 
 
 def _replacement_records(message: DeadLetteredMessage) -> list[str]:

@@ -38,6 +38,7 @@ function countSelection() {
   const elsewhere = all("#selection [data-elsewhere]").length
   one("#selected").textContent = `${here + elsewhere} selected${elsewhere ? `, ${elsewhere} on other pages` : ""}`
   for (const button of all("[data-needs-selection]")) button.disabled = !(here + elsewhere)
+  if (one("#retry")) one("#retry").disabled = !(elsewhere || one("#selection tr:not([data-scheduled]) :checked"))
   Object.assign(one("#select-page"), { checked: here === boxes.length, indeterminate: here > 0 && here < boxes.length })
   one("#select-page").parentElement.hidden = false
 }
@@ -50,16 +51,18 @@ addEventListener("pageshow", countSelection)
 
 // --- Relative times, worded as in formats.py ---
 
-const UNITS = [[86400, "day"], [3600, "hour"], [60, "minute"]]
+const UNITS = [[86400, "day", 2], [3600, "hour", 2], [60, "minute", 1]]
 const relative = new Intl.RelativeTimeFormat("en")
 
-setInterval(() => {
+function updateTimes() {
   for (const time of all("time")) {
     const seconds = (Date.parse(time.dateTime) - Date.now()) / 1000
-    const [size, unit] = UNITS.find(([size]) => Math.abs(seconds) >= size) ?? []
+    const [size, unit] = UNITS.find(([size, , least]) => Math.abs(seconds) >= least * size) ?? []
     time.textContent = unit ? relative.format(Math.trunc(seconds / size), unit) : seconds > 5 ? "in less than a minute" : "just now"
   }
-}, 15000)
+}
+
+setInterval(updateTimes, 15000)
 
 // --- Refreshing ---
 
