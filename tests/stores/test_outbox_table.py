@@ -142,9 +142,9 @@ def test_staging_an_existing_row_fails_and_commits_nothing(case: Case) -> None:
     row = row_of()
     other = row_of()
     case.stage(row)
-    with pytest.raises(AlreadyStaged):
+    with pytest.raises(AlreadyStaged if case.table.takes_locks else CommitFailed):
         case.stage(other, replace(row, body="other"))
-    with pytest.raises(Conflict):
+    with pytest.raises(Conflict if case.table.takes_locks else CommitFailed):
         case.stage(other, replace(row, fingerprint="0" * 64))
     assert case.row(row.key) == row
     assert case.row(other.key) is None  # nothing of them is committed

@@ -103,7 +103,7 @@ def test_a_repeated_request_in_the_outboxs_transaction_debits_once(world):
             tx.connection.execute(DEBIT)
 
     request()
-    with pytest.raises(AlreadyStaged, match=r"call stage\(\) first"):
+    with pytest.raises(AlreadyStaged, match="outside the with block"):
         request()
     assert_debited_once(world)
 

@@ -12,61 +12,13 @@ import pytest
 import sqlalchemy as sa
 from sqlalchemy.orm import Session
 
-from claim_check import AlreadyStaged, ClaimCheckError, Conflict, Event, Table
-from claim_check.sql import PostgresInbox
+from claim_check import AlreadyStaged, ClaimCheckError, Conflict, Event
 from claim_check.testing import InMemoryOutbox, run_ingest
-from tests.support.harness import Fakes
-
-ROWS = Table("rows", partition_key="id")
+from tests.support.staging_handlers import DynamoDb, Postgres
 
 
 def event(name, content="same", event_type="Booked"):
     return Event.json(content, event_type=event_type, tenant_id="t-1", message_id=name)
-
-
-class DynamoDb:
-    """A consumer, an outbox, and the rows of a handler."""
-
-    def __init__(self):
-        self.outbox = InMemoryOutbox()
-        self.world = Fakes()
-        self.world.table.applied = self.outbox.writes
-        self.options = {}
-
-    def write(self, tx, name):
-        tx.put(ROWS, {"id": name})
-
-    def rows(self):
-        return sorted(write.key["id"] for write in self.outbox.writes if write.table == "rows")
-
-    def deliver(self, handler):
-        """Deliver another message with one attempt, and return the reasons of all dead letters."""
-        self.world.send()
-        self.world.settle(lambda: self.world.consumer(handler, max_attempts=1, **self.options))
-        return [code for _, code in self.world.dead_lettered()]
-
-    def staged(self):
-        return sorted(message.message_id for message in self.outbox.staged)
-
-    def warnings(self):
-        return [line.event for line in self.world.telemetry.lines if line.level == "warning"]
-
-
-class Postgres(DynamoDb):
-    def __init__(self, database):
-        super().__init__()
-        with database.connection() as own:
-            self.outbox = InMemoryOutbox(database=psycopg.conninfo.make_conninfo(own.info.dsn, host=own.info.host))
-        self.database = database
-        self.options = {"table": PostgresInbox(database)}
-        database.execute(b"CREATE TABLE IF NOT EXISTS booked (id text)")
-        database.execute(b"TRUNCATE booked, claim_check.inbox")
-
-    def write(self, tx, name):
-        tx.connection.execute("INSERT INTO booked VALUES (%s)", [name])
-
-    def rows(self):
-        return sorted(name for (name,) in self.database.execute(b"TABLE booked"))
 
 
 @pytest.fixture(params=["dynamodb", pytest.param("postgres", marks=pytest.mark.integration)])
@@ -338,7 +290,7 @@ def test_postgres_notices_events_that_were_committed_since_the_read(database, mo
     store = Postgres(database)
     stage_many(store, committed)
     rows = store.outbox._store.rows
-    monkeypatch.setattr(store.outbox._store, "rows", lambda keys, tx: rows(keys, tx) if len(keys) == 1 else {})
+    monkeypatch.setattr(store.outbox._store, "rows", lambda keys, tx=None: {} if tx and keys[1:] else rows(keys, tx))
     with pytest.raises(error):
         stage_many(store, "ab")
     assert store.staged() == list(committed)
@@ -355,8 +307,10 @@ def test_a_repeat_of_all_events_was_staged_before(store):
 @pytest.mark.parametrize("names", ["ab", "ba"])
 def test_a_repeat_of_some_events_is_a_conflict(store, names):
     stage_many(store, "a")
-    with pytest.raises(Conflict, match=r"1 of 2 were staged before.*call stage\(\) for each"):
+    with pytest.raises(Conflict, match="a was staged before, but b"):
         stage_many(store, names)
+    assert store.deliver(lambda _, tx: store.outbox.stage_many(map(event, names), tx)) == ["Conflict"]
+    assert "1 of 2 were staged before" in store.world.telemetry.events("error")[-1]
     assert store.staged() == ["a"]
 
 

@@ -18,6 +18,7 @@ from claim_check.handler.commit import (
     TransactionConflict,
 )
 from claim_check.inbox.rows import STATUS_CODES, storable_text
+from claim_check.messages.models import IncompleteModel
 from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.spec.object_keys import is_name
 from claim_check.telemetry.frames import frames_of, last_line, own_line, type_name
@@ -50,7 +51,7 @@ _LIBRARY_ERRORS: Final = (
     (_CONSUME_ERRORS - _RAISED_BY_HANDLERS)
     | _RAISED_BY_COMMITS
     | _RAISED_BY_WEBHOOKS
-    | {errors.InvalidSetting, DeriveDenied}
+    | {errors.InvalidSetting, DeriveDenied, IncompleteModel}
 )
 """Errors whose messages are safe to log and store. A handler's own errors may contain confidential data."""
 

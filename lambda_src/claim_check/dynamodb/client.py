@@ -73,6 +73,14 @@ _NOT_ALLOWED: Final = ENVIRONMENT_FIXES | {
     "ResourceNotFoundException": "check that each table exists in this account and Region",
 }
 _GRANTED_AS: Final = {"Put": "put", "Update": "update", "Delete": "delete", "ConditionCheck": "check"}
+_OWN_ROLE_READ_FIX: Final = (
+    "allow the role dynamodb:GetItem, UpdateItem, and ConditionCheckItem on it, as table.grant_read_write_data(role) "
+    "does"
+)
+_OWN_ROLE_FIX: Final = (
+    "allow the role to use your own tables, as table.grant_read_write_data(role) does, and call "
+    "outbox.grant_stage(role) for the outbox's"
+)
 
 
 _MAX_IN_OPERANDS: Final = 100
@@ -377,12 +385,17 @@ def update(
 
 
 def transact(
-    client: DynamoDBClient, writes: Sequence[TableWrite], *, token: str, library_writes: int = 0
+    client: DynamoDBClient,
+    writes: Sequence[TableWrite],
+    *,
+    token: str,
+    library_writes: int = 0,
+    of_handler: bool = True,
 ) -> ConditionFailed | None:
     """Apply the writes atomically, and return None on success. Requests with the same ``token`` are idempotent.
 
     The first ``library_writes`` writes are the library's own. The constructs grant those, so an error doesn't ask the
-    user to.
+    user to. ``of_handler`` chooses the advice after a denial: a handler's grants, or an application's own policy.
 
     Raises:
         Unavailable: The transaction conflicted or was throttled, or DynamoDB failed or didn't respond.
@@ -395,7 +408,7 @@ def transact(
             client.transact_write_items(TransactItems=items, ClientRequestToken=token)
     except (ClientError, BotoCoreError) as error:
         if isinstance(error, ClientError) and code_of(error) in _NOT_ALLOWED:
-            raise CommitFailed(_not_allowed(error, writes[library_writes:])) from None
+            raise CommitFailed(_not_allowed(error, writes[library_writes:], of_handler=of_handler)) from None
         detail = _key_mismatch(error, writes) or _rejected_write(error, writes, library_writes)
         if fix := credentials_fix(error):
             detail = f". Fix: {fix}"
@@ -442,34 +455,41 @@ def _rejected_write(error: ClientError | BotoCoreError, writes: Sequence[TableWr
     return ""
 
 
-def _not_allowed(error: ClientError, writes: Sequence[TableWrite]) -> str:
+def _not_allowed(error: ClientError, writes: Sequence[TableWrite], *, of_handler: bool) -> str:
     """List the permissions that the writes need. DynamoDB's own message is left out, because it can quote keys."""
-    needed = dict.fromkeys(f"{_GRANTED_AS[change.action]} on {change.table}" for change in writes)
+    fix = _NOT_ALLOWED[code_of(error)]
+    if of_handler:
+        needed = [f"{_GRANTED_AS[change.action]} on {change.table}" for change in writes]
+    else:
+        needed = [f"dynamodb:{change.action}Item on {change.table}" for change in writes]
+        fix = _OWN_ROLE_FIX if code_of(error) == "AccessDeniedException" else fix
     return (
         f"DynamoDB rejected the write: {code_of(error)}, HTTP {status_of(error)}. Fix: "
-        f"{_NOT_ALLOWED[code_of(error)]}; the transaction needs {', '.join(needed)}"
+        f"{fix}; the transaction needs {', '.join(dict.fromkeys(needed))}"
     )
 
 
 class DynamoDbItems:
     """Implements `claim_check.dynamodb.reads.ItemReader` with a DynamoDB client."""
 
-    def __init__(self, client: DynamoDBClient) -> None:
+    def __init__(self, client: DynamoDBClient, *, of_handler: bool = True) -> None:
         self._client = client
+        self._of_handler = of_handler
 
     def get(self, table: str, key: Mapping[str, Any]) -> dict[str, Any] | None:
         try:
             return get_item(self._client, table, key)
         except ReadRefused as error:
-            fix = environment_fix(error.__context__) or (
-                'check its name, and the names and types of its key, and grant "get" with grant_handler_table()'
+            grant = 'grant "get" with grant_handler_table()' if self._of_handler else _OWN_ROLE_READ_FIX
+            fix = (
+                environment_fix(error.__context__) or f"check its name, and the names and types of its key, and {grant}"
             )
             failure = CommitFailed(f"tx.get() on table {table}: {error}. Fix: {fix}")
             raise failure._with_aws_code(error._aws_code) from None  # noqa: SLF001 - not public API
 
     def holds(self, checks: Sequence[TableWrite]) -> bool:
         try:
-            return transact(self._client, checks, token=str(uuid.uuid4())) is None
+            return transact(self._client, checks, token=str(uuid.uuid4()), of_handler=self._of_handler) is None
         except Unavailable:  # for example, another transaction is changing one of the items
             return False
 

@@ -26,10 +26,7 @@ _INBOX_ROW_BYTES: Final = 16 * 1024
 _MAX_WRITES: Final = TRANSACTION_MAX_ITEMS - 1
 _MAX_BYTES: Final = TRANSACTION_MAX_BYTES - _INBOX_ROW_BYTES
 
-_NO_READER: Final = (
-    "tx.get() was called on a transaction that cannot read. Fix: in a test, pass dynamodb= to run_exported; "
-    "in outbox.transaction(), read with your own client and add a condition"
-)
+_NO_READER: Final = "tx.get() was called on a transaction that cannot read. Fix: pass dynamodb= to run_exported"
 _CHANGED: Final = (
     "table {}: an item changed between tx.get() and the commit, every time the handler was called. Fix: write that "
     "item only through tx; if many messages change it at once, use tx.update() with ADD, or one FIFO group"

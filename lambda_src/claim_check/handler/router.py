@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from enum import Enum
-from typing import Any, Final
+from typing import Any, Final, get_origin
 
 from claim_check.errors import InvalidSetting
 from claim_check.handler.before_download import HAS_MIDDLEWARE, route_of
@@ -12,6 +12,7 @@ from claim_check.handler.message import Message
 from claim_check.handler.middleware import Middleware, checked, inside
 from claim_check.handler.signatures import HANDLE
 from claim_check.messages.event import id_text
+from claim_check.messages.models import Model, event_type_of
 from claim_check.spec.object_keys import is_name
 from claim_check.telemetry.own_code import ROUTES
 
@@ -26,7 +27,7 @@ class Router:
         router = Router()  # the pipeline's handler: "orders.handler:router"
 
 
-        @router.on("OrderPlaced")
+        @router.on(OrderPlaced)
         def place_order(order: OrderPlaced, tx: Transaction) -> None: ...
 
     An event with no registered function is dead-lettered as `UnsupportedVersion` without downloading its payload.
@@ -50,12 +51,13 @@ class Router:
         setattr(self, ROUTES, self._routes)
         setattr(self, HAS_MIDDLEWARE, bool(self._middleware))
 
-    def on[Handler: Callable[..., Any]](self, *event_types: str | Enum) -> Callable[[Handler], Handler]:
+    def on[Handler: Callable[..., Any]](self, *event_types: str | Enum | type[Model]) -> Callable[[Handler], Handler]:
         """Register the decorated function as the handler for one or more event types.
 
         Args:
-            event_types: The event types that the function handles, such as ``"OrderPlaced"``. An `Enum` member stands
-                for its value, as it does in `Event`.
+            event_types: The event types that the function handles, such as ``"OrderPlaced"``. A dataclass or a pydantic
+                model stands for its name, and an `Enum` member for its value. The function's annotation still decides
+                how the payload is parsed.
 
         Returns:
             A decorator that returns your function unchanged, so you can still test it on its own.
@@ -64,9 +66,11 @@ class Router:
             InvalidSetting: An event type is invalid or already has a handler, the function is a generator, or it
                 needs something other than the message, the transaction, and a model of the payload.
         """
-        names: list[Any] = [id_text(event_type) for event_type in event_types]
+        names: list[Any] = [_name_of(event_type) for event_type in event_types]
         if not names or not all(isinstance(name, str) and is_name(name) for name in names):
-            raise InvalidSetting(f'router.on: needs event types of {_NAME}. Fix: write @router.on("OrderPlaced")')
+            raise InvalidSetting(
+                f'router.on: needs models, or event types of {_NAME}. Fix: write @router.on("OrderPlaced")'
+            )
 
         def add(handler: Handler) -> Handler:
             call = inside(self._middleware, _call_of(handler))
@@ -84,6 +88,11 @@ class Router:
     def __call__(self, message: Message, tx: Any) -> object:
         """Call the handler registered for the message's event type."""
         return route_of(self._calls, message.event_type)(message, tx)
+
+
+def _name_of(event_type: object) -> object:
+    kind = get_origin(event_type) or event_type  # a generic dataclass is written `Page[int]`
+    return event_type_of(kind) if isinstance(kind, type) else id_text(event_type)
 
 
 def _call_of(handler: Callable[..., Any]) -> Callable[[Message, Any], object]:

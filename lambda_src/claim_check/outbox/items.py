@@ -15,12 +15,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final
 
+from claim_check.dynamodb.reads import ItemReader
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.unit_of_work import DynamoDbUnit
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
 from claim_check.errors import CommitFailed, OutboxFull, Unavailable
+from claim_check.handler.commit import ItemChanged, LostRace
 from claim_check.handler.unit_of_work import UnitOfWork, unit_of
 from claim_check.messages.delivery import MessageAttribute
+from claim_check.outbox.requests import Request, check_before_commit
 from claim_check.outbox.rows import WRITE_RETRY, OutboxRow, ended_transaction, refused_type, staged_before
 from claim_check.runtime import Deadline, Retry, Runtime
 from claim_check.spec import tables
@@ -34,6 +37,8 @@ _STILL_FAILED: Final = Condition(expression=_IS_FAILED, names={"#state": "state"
 _MOST_BEFORE: Final = OUTBOX_GROUP_MAX_PENDING - TRANSACTION_MAX_ITEMS
 _MOST_BEFORE_RELEASE: Final = OUTBOX_GROUP_MAX_PENDING // 2
 """Released rows leave room in their group. If they filled it, transactions that stage ordinary events would fail."""
+
+_CHANGED: Final = "an item changed after tx.get() had read it, so nothing was written; repeat the whole transaction"
 
 _RETRY: Final = Retry(attempts=8, base=0.05, cap=1.0, budget=20.0)
 """The retry policy for a commit. Conflicts between writers to the same group clear within milliseconds."""
@@ -92,6 +97,7 @@ class OutboxItems(ABC):
     """The DynamoDB implementation of the `claim_check.outbox.rows.OutboxStore` methods that stage and replace rows."""
 
     name: str
+    takes_locks = False
 
     @abstractmethod
     def rows(self, keys: Sequence[str], tx: object = None) -> Mapping[str, OutboxRow]:
@@ -103,6 +109,10 @@ class OutboxItems(ABC):
 
         ``token`` makes it safe to retry after `Unavailable`. After `CommitFailed`, a retry can't succeed.
         """
+
+    def reader(self) -> ItemReader | None:
+        """Return what answers ``tx.get`` in a new `transaction`."""
+        return None
 
     def join(self, tx: object) -> Transaction:
         """Return ``tx``, or raise `InvalidEvent` if it isn't an open DynamoDB transaction."""
@@ -136,37 +146,37 @@ class OutboxItems(ABC):
     @contextmanager
     def transaction(self, runtime: Runtime) -> Iterator[Transaction]:
         """Open a transaction that commits when the block ends, retrying on conflicts and throttling."""
-        unit = DynamoDbUnit(Deadline(runtime, math.inf))
-        tx = Transaction(unit)
+        unit = DynamoDbUnit(Deadline(runtime, math.inf), self.reader())
         try:
-            yield tx
+            with unit.retrying_after_torn_reads():
+                yield Transaction(unit)
+        except LostRace as race:
+            raise Unavailable(_CHANGED) from race.__cause__
         finally:
-            unit.end()
-        if not tx.writes:
-            return
+            writes = unit.end()  # with a check for each item that was read
+        check_before_commit(unit)
         try:
-            refused = self._commit(tx, runtime)
+            refused = self._commit(writes, runtime) if writes else None
         except Unavailable as error:
             raise Unavailable(
                 f"the transaction may or may not have been committed: {error}; repeat the whole transaction"
             ) from None
         if refused is not None:
-            self._explain(tx.writes[refused])
-            raise unit.error_of_condition(refused)
+            raise unit.attachment(Request).verdict(after_failure=True) or _error_of_rejection(unit, refused)
 
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:
         """Replace a row if it's still ``FAILED``, and say whether it was. A pending FIFO row joins its group."""
         tx = self._replacing(row, runtime)
         if row.group_key is None or row.state != "PENDING":
-            return self._commit(tx, runtime) is None
+            return self._commit(tx.writes, runtime) is None
         condition = Condition(expression="contains(pending, :place)", values={":place": row.place})
         tx.check(self._table, {PARTITION_KEY: row.group_key}, condition=condition)
-        refused = self._commit(tx, runtime)
+        refused = self._commit(tx.writes, runtime)
         if refused != 1:
             return refused is None
         tx = self._replacing(row, runtime)  # the group continued without it
         self._append(row, tx, most=OUTBOX_GROUP_MAX_PENDING)
-        return self._commit(tx, runtime) is None
+        return self._commit(tx.writes, runtime) is None
 
     def join_group(self, rows: Sequence[OutboxRow], runtime: Runtime) -> None:
         """Release scheduled rows of one FIFO group in one transaction, without any that are no longer scheduled.
@@ -183,7 +193,7 @@ class OutboxItems(ABC):
             group = {PARTITION_KEY: left[0].group_key}
             places = [row.place for row in left]
             tx.append(self._table, group, "pending", places, most=_MOST_BEFORE_RELEASE, remove=[TTL])
-            refused = self._commit(tx, runtime, WRITE_RETRY)
+            refused = self._commit(tx.writes, runtime, WRITE_RETRY)
             if refused is None:
                 return
             if refused == len(left):
@@ -212,13 +222,14 @@ class OutboxItems(ABC):
         tx.put(self._table, outbox_item(row), condition=_STILL_FAILED)
         return tx
 
-    def _commit(self, tx: Transaction, runtime: Runtime, retry: Retry = _RETRY) -> int | None:
+    def _commit(self, writes: Sequence[TableWrite], runtime: Runtime, retry: Retry = _RETRY) -> int | None:
         token = runtime.new_id()
-        return retry.call(lambda: self.commit(tx.writes, token=token), runtime)
+        return retry.call(lambda: self.commit(writes, token=token), runtime)
 
-    def _explain(self, refused: TableWrite) -> None:
-        """Raise `AlreadyStaged` or `Conflict` if DynamoDB rejected a write because its outbox row already exists."""
-        if refused.item is not None and refused.table == self.name and tables.is_outbox_row(refused.item):
-            key = str(refused.item[PARTITION_KEY])
-            if (row := self.rows([key]).get(key)) is not None:
-                raise staged_before(row, str(refused.item["fingerprint"]))
+
+def _error_of_rejection(unit: DynamoDbUnit, index: int) -> Exception:
+    """A handler would be called again after a lost race, but only the application can repeat a block."""
+    error = unit.error_of_rejected_write(index)
+    if not isinstance(error, LostRace):
+        return error
+    return Unavailable(_CHANGED) if isinstance(error.error, ItemChanged) else error.error

@@ -9,7 +9,17 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.dynamodb.client import ConditionFailed, get_items, query, scan, scan_changed, transact, update, write
+from claim_check.dynamodb.client import (
+    ConditionFailed,
+    DynamoDbItems,
+    get_items,
+    query,
+    scan,
+    scan_changed,
+    transact,
+    update,
+    write,
+)
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.outbox.items import Group, OutboxItems, outbox_group, outbox_item, outbox_row, still_scheduled
 from claim_check.outbox.leases import ItemLeases
@@ -49,6 +59,9 @@ class DynamoDbOutbox(OutboxItems):
         wanted = [{PARTITION_KEY: key} for key in dict.fromkeys(keys)]
         items = get_items(self._client, self.name, wanted, sleep=self._sleep)
         return {row.key: row for row in map(outbox_row, filter(is_outbox_row, items))}
+
+    def reader(self) -> DynamoDbItems:
+        return DynamoDbItems(self._client, of_handler=False)
 
     def open_rows(self, state: OutboxState, destinations: Collection[str] | None = None) -> Iterator[OutboxRow]:
         if state == "SCHEDULED":
@@ -112,7 +125,7 @@ class DynamoDbOutbox(OutboxItems):
         self._client.delete_item(TableName=self.name, Key={PARTITION_KEY: {"S": key}})
 
     def commit(self, writes: Sequence[TableWrite], *, token: str) -> int | None:
-        failed = transact(self._client, writes, token=token)
+        failed = transact(self._client, writes, token=token, of_handler=False)
         return None if failed is None else failed.index
 
     def replace_scheduled(self, stored: OutboxRow, row: OutboxRow) -> bool:

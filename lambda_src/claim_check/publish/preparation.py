@@ -2,7 +2,7 @@
 
 import codecs
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Final
@@ -99,9 +99,9 @@ class Preparation:
     def fifo(self) -> bool:
         return is_fifo(self.queue_url)
 
-    def prepare(self, draft: Draft) -> Prepared:
+    def prepare(self, draft: Draft, may_upload: Callable[[], bool] | None = None) -> Prepared:
         """Store an event's payload and build its message. Raises the same errors as `claim_check.Producer.prepare`."""
-        prepared = self._prepare_draft(draft)
+        prepared = self._prepare_draft(draft, may_upload)
         if not isinstance(prepared, Prepared):
             raise prepared
         return prepared
@@ -165,7 +165,7 @@ class Preparation:
             return None
         return self._prepare_inline(draft, payload_source.of_bytes(payload))
 
-    def _prepare_draft(self, draft: Draft) -> Prepared | ClaimCheckError:
+    def _prepare_draft(self, draft: Draft, may_upload: Callable[[], bool] | None = None) -> Prepared | ClaimCheckError:
         if isinstance(draft.payload, ClaimCheckError):
             return draft.payload
         try:
@@ -179,7 +179,11 @@ class Preparation:
             ) as source:
                 if not _is_as_yielded(draft.payload, source):  # otherwise it was checked when it was yielded
                     self.warn_of_changed_file(draft.event)
-                return self._prepare_inline(draft, source) or self._prepare_claim(draft, source)
+                if inline := self._prepare_inline(draft, source):
+                    return inline
+                if may_upload is not None and not may_upload():
+                    return self.message(draft, self._expected_claim(draft, source.content_length, source.sha256))
+                return self._prepare_claim(draft, source)
         except Exception as error:  # noqa: BLE001 - see `failure_of`
             return failure_of(error)
 
@@ -266,9 +270,8 @@ class Preparation:
                 fix="move attributes and domain_ref into the payload",
             )
 
-    def _expected_claim(self, draft: Draft, content_length: int) -> Claim:
-        """Build a placeholder claim to estimate a message's size. The real one is up to `CLAIM_SLACK_BYTES` longer."""
-        sha256 = "0" * 64
+    def _expected_claim(self, draft: Draft, content_length: int, sha256: str = "0" * 64) -> Claim:
+        """Build the claim of a payload that isn't stored. The real one is up to `CLAIM_SLACK_BYTES` longer."""
         key = object_keys.object_key(
             tenant_id=draft.event.tenant_id,
             event_type=draft.event.event_type,

@@ -29,14 +29,13 @@ def require_own_content(event: Event) -> None:
         )
 
 
-def hold_events(events: Iterable[Event]) -> list[Event]:
+def hold_events[Item](events: Iterable[Item]) -> list[Item]:
     """List events to use later. A generator may write an event's file at any time until it yields the event."""
     if isinstance(events, list | tuple):
         return list(events)
     held = []
     for event in events:
-        seen = seen_file(event)
-        if seen is not None and not seen.was_reused():
+        if isinstance(event, Event) and (seen := seen_file(event)) is not None and not seen.was_reused():
             note_file(event, is_yielded=True)
         held.append(event)
     return held

@@ -55,6 +55,7 @@ class PostgresUnit(UnitOfWork):
 
     Attributes:
         state: What the transaction's connections share, or None until one is requested.
+        before_commit: What to call before each commit, even an early one, if anything. It raises to prevent it.
         after_commit: A statement to execute once the commit has succeeded, if any. Its failure is ignored.
     """
 
@@ -64,6 +65,7 @@ class PostgresUnit(UnitOfWork):
         super().__init__(deadline)
         self.database = database
         self.state: TransactionState | None = None
+        self.before_commit: Callable[[UnitOfWork], None] | None = None
         self.after_commit = b""
         self._end_reading = end_reading
         self._of_handler = of_handler
@@ -246,6 +248,8 @@ class PostgresUnit(UnitOfWork):
         if self._of_handler and not self.has_ended:
             raise InvalidSetting(CONSUMER_COMMITS)
         check_process(self.process)
+        if self.before_commit is not None:
+            self.before_commit(self)
         if self._sessions.have_lost_changes():
             raise CommitFailed(_NOT_COMMITTED)
         state = self.state

@@ -236,13 +236,9 @@ def test_a_file_payload_can_be_staged_and_is_recognized_when_repeated(world: Out
     path = tmp_path / "scan.pdf"
     path.write_bytes(b"%PDF" * 1000)
     outbox = world.outbox()
-    for again in (False, True):
-        with outbox.transaction() as tx:
-            if again:
-                with pytest.raises(AlreadyStaged):
-                    outbox.stage(event_of("o-1", payload=path, content_type="application/pdf"), tx)
-            else:
-                outbox.stage(event_of("o-1", payload=path, content_type="application/pdf"), tx)
+    for expectation in (nullcontext(), pytest.raises(AlreadyStaged)):
+        with expectation, outbox.transaction() as tx:
+            outbox.stage(event_of("o-1", payload=path, content_type="application/pdf"), tx)
 
 
 def test_staging_logs_only_at_debug_level(world: OutboxWorld) -> None:
@@ -333,7 +329,7 @@ def test_with_a_transaction_for_each_event_a_repeat_drops_no_other_event():
             for order in orders:
                 place_order(outbox, tx, order)
 
-    with pytest.raises(AlreadyStaged, match="each unrelated event its own transaction"):
+    with pytest.raises(Conflict, match="unrelated events their own transactions"):
         place("o-2", "o-1", "o-3")
     assert world.states() == ["PENDING"]
     for order in ("o-2", "o-1", "o-3"):

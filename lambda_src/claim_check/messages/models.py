@@ -1,0 +1,38 @@
+"""Recognizes an application's models, whose class names the type of an event."""
+
+from dataclasses import is_dataclass
+from typing import Any, ClassVar, Protocol
+
+from claim_check.errors import InvalidEvent
+
+
+class _Dataclass(Protocol):
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+
+
+class _PydanticModel(Protocol):
+    def model_dump(self) -> Any: ...
+
+
+type Model = _Dataclass | _PydanticModel
+"""An instance of a dataclass or of a pydantic model."""
+
+
+class IncompleteModel(InvalidEvent):
+    """A model was staged without a tenant or an ID that it needs. The text names only types, so it can be logged."""
+
+
+def event_type_of(kind: type) -> str | None:
+    """Return the event type that a model's class names, or None for any other class.
+
+    The library's own dataclasses, such as `Event` and `Envelope`, aren't models.
+    """
+    if not (is_dataclass(kind) or hasattr(kind, "model_dump")):
+        return None
+    if any(base.__module__.startswith("claim_check.") for base in kind.__mro__):
+        return None
+    return kind.__name__.partition("[")[0]  # pydantic names a generic model `Page[int]`
+
+
+def is_model(value: object) -> bool:
+    return event_type_of(type(value)) is not None

@@ -1,0 +1,185 @@
+"""Turns a model into an event, and completes an event with what it takes from its cause.
+
+The *cause* is the message that a handler is handling or, in ``outbox.transaction()``, the first event that has an ID.
+A model without an ID gets one that's hashed from its cause, so every attempt stages it under the same ID. The hash
+leaves out the content, or an event that changed between two attempts would be sent twice. It also leaves out the order
+of the calls, which threads and savepoints change. So one cause gives one event of each type to a destination.
+"""
+
+import json
+from collections.abc import Mapping
+from copy import copy
+from dataclasses import dataclass
+from datetime import datetime
+from enum import Enum
+from typing import Any, Final, TypedDict
+from uuid import UUID, uuid5
+
+from claim_check.errors import InvalidEvent
+from claim_check.handler.unit_of_work import UnitOfWork, current_unit
+from claim_check.messages.event import Event, Id, id_text
+from claim_check.messages.models import IncompleteModel, is_model
+from claim_check.spec import object_keys, tables
+lazy from claim_check.handler.message import Message
+
+_NAMESPACE: Final = UUID("6f1d2c0e-58a4-4b0f-9a57-c1a1c4ec0b24")
+"""Part of every derived ID. Those are stored, so never change it, or anything else that `derived_id` hashes."""
+
+
+class SharedFields(TypedDict, total=False):
+    """The `Event` fields that several models can have in common."""
+
+    tenant_id: Id
+    event_type: str | Enum
+    event_version: int
+    content_type: str
+    occurred_at: datetime | None
+    correlation_id: Id | None
+    domain_ref: Mapping[str, Id]
+    attributes: Mapping[str, str]
+    group_id: Id | None
+    sensitive: bool
+
+
+class Fields(SharedFields, total=False):
+    """The `Event` fields that can be passed with one model."""
+
+    message_id: Id | None
+    idempotency_key: Id | None
+
+
+@dataclass(frozen=True, slots=True)
+class _Cause:
+    """``key`` is the key of a handled message's inbox row, which names the consumer, or of an event's outbox row."""
+
+    table: str
+    key: str
+    tenant_id: str
+    correlation_id: str | None
+
+
+class _FirstEvent:
+    """The cause in ``outbox.transaction()``, once an event with an ID has been staged."""
+
+    cause: _Cause | None = None
+
+
+def derived_id(*, cause_table: str, cause_key: str, destination: str, tenant_id: str, event_type: str) -> str:
+    return str(uuid5(_NAMESPACE, json.dumps([cause_table, cause_key, destination, tenant_id, event_type])))
+
+
+def completed(item: Any, fields: Mapping[str, Any], destination: str, unit: UnitOfWork | None) -> tuple[Event, bool]:
+    """Return the event to stage for an `Event` or a model, and whether its ID was derived.
+
+    ``unit`` is the transaction that it's staged in, or None for an application's own.
+    """
+    event = _agreeing(item, fields) if isinstance(item, Event) else _event_of(item, fields, unit)
+    cause = _cause_in(unit)
+    added: dict[str, str] = {}
+    if not isinstance(item, Event) and not (event.message_id or event.idempotency_key):
+        if cause is None:
+            raise _needs_id(event, unit)
+        added["message_id"] = derived_id(
+            cause_table=cause.table,
+            cause_key=cause.key,
+            destination=destination,
+            tenant_id=event.tenant_id,
+            event_type=event.event_type,
+        )
+    is_derived = bool(added)
+    if not event.correlation_id:
+        is_related = cause is not None and (is_derived or cause.tenant_id == event.tenant_id)
+        if inherited := _inherited_correlation(cause if is_related else None, unit):
+            added["correlation_id"] = inherited
+    if added:
+        event = _with_fields(event, added)
+    if cause is None and unit is not None and unit.is_standalone:
+        unit.attachment(_FirstEvent).cause = _as_cause(event, destination)
+    return event, is_derived
+
+
+def handled_message(unit: UnitOfWork | None) -> Message | None:
+    """Return the message of the handler that owns ``unit``, or else of the one that's running, if there is one."""
+    calls = [one.call for one in (unit, current_unit()) if one and one.call]
+    return calls[0].message if calls else None
+
+
+def _event_of(model: object, fields: Mapping[str, Any], unit: UnitOfWork | None) -> Event:
+    if not is_model(model):
+        raise InvalidEvent(
+            "event",
+            f"of type {type(model).__name__}",
+            limit="an Event, or an instance of a dataclass or a pydantic model",
+            fix="pass Event.json(document, event_type=…, tenant_id=…, message_id=…)",
+        )
+    if "tenant_id" in fields:
+        return Event.json(model, **fields)
+    if unit is None or unit.call is None:  # never the running handler's, whose code may work for other tenants too
+        raise IncompleteModel(
+            "tenant_id",
+            f"missing for {type(model).__name__}",
+            limit="only a model that's staged in a handler's tx takes the message's tenant",
+            fix="pass tenant_id=… with the model",
+        )
+    return Event.json(model, tenant_id=unit.call.message.tenant_id, **fields)
+
+
+def _agreeing(event: Event, fields: Mapping[str, Any]) -> Event:
+    """Return an event, unless a field that was passed for models would be ignored for it."""
+    for name, value in fields.items():
+        if getattr(event, name) not in (value, id_text(value)):
+            raise InvalidEvent(
+                name,
+                "was passed with an Event that has another value",
+                limit="fields apply only to models",
+                fix=f"pass {name} when you create the Event",
+            )
+    return event
+
+
+def _cause_in(unit: UnitOfWork | None) -> _Cause | None:
+    if unit is None or unit.batch_items:  # a load has many transactions, and splits them differently on each attempt
+        return None
+    if unit.call is None:
+        return unit.attachment(_FirstEvent).cause
+    message = unit.call.message
+    return _Cause("inbox", message.effect_token, message.tenant_id, message.correlation_id)
+
+
+def _as_cause(event: Event, destination: str) -> _Cause | None:
+    identity = event.idempotency_key or event.message_id
+    if identity is None:
+        return None
+    key = tables.outbox_key(destination=destination, tenant_id=event.tenant_id, id_hash=object_keys.id_hash(identity))
+    return _Cause("outbox", key, event.tenant_id, event.correlation_id)
+
+
+def _needs_id(event: Event, unit: UnitOfWork | None) -> InvalidEvent:
+    if unit is not None and unit.batch_items:
+        reason, source = "a load stages many events for one message", "the message's ID and the item's"
+    elif unit is not None and unit.is_standalone:
+        reason, source = "no earlier event in this transaction has one", "the request"
+    else:
+        reason, source = "nothing in this transaction tells a repeat from a new event", "what caused the event"
+    return IncompleteModel(
+        "message_id",
+        f"missing for {event.event_type}, and {reason}",
+        limit="a model gets an ID in a handler's own tx, or after an event with an ID in outbox.transaction()",
+        fix=f"pass message_id=… to stage() or Event.json(), built from {source}, so that every attempt has the same",
+    )
+
+
+def _inherited_correlation(cause: _Cause | None, unit: UnitOfWork | None) -> str | None:
+    """The fingerprint doesn't cover this ID, so an event with it is a repeat of the same event without it."""
+    inherited = cause.correlation_id if cause else None
+    if not inherited and (handled := handled_message(unit)):
+        inherited = handled.correlation_id
+    return inherited if inherited and inherited.isprintable() else None  # `Event` rejects control characters
+
+
+def _with_fields(event: Event, fields: Mapping[str, str]) -> Event:
+    changed = copy(event)  # `replace` would forget which version of a file the event was created for
+    slots = {name: getattr(event, name) for name in Event.__slots__ if name[:2] != "__" and hasattr(event, name)}
+    for name, value in (slots | dict(fields)).items():
+        object.__setattr__(changed, name, value)
+    return changed

@@ -1,0 +1,410 @@
+"""``outbox.transaction()`` compares a repeated request whole, and checks what it has read, on both stores."""
+
+from contextlib import nullcontext, suppress
+from io import BytesIO
+from unittest.mock import Mock
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from sqlalchemy.orm import Session
+
+from claim_check import AlreadyStaged, Conflict, Event, InvalidEvent, PermanentError, Table, Unavailable
+from claim_check.errors import CommitFailed
+from claim_check.outbox import Outbox
+from claim_check.outbox.table import DynamoDbOutbox
+from tests.support.request_stores import ClaimAudited, ClaimFiled, OnDynamoDb, OnPostgres, service_on
+from tests.support.tables import create_table
+
+pytestmark = pytest.mark.integration
+
+DRIVER = "postgresql+psycopg://"
+
+
+@pytest.fixture(params=["dynamodb", "postgres"])
+def service(request):
+    return service_on(request.param, request)
+
+
+@pytest.fixture
+def dynamodb(clients):
+    return OnDynamoDb(clients)
+
+
+@pytest.fixture
+def postgres(database):
+    return OnPostgres(database)
+
+
+def file(service, *events, then=None, together=False):
+    """Stage the events, call ``then``, and book once."""
+    with service.outbox.transaction() as tx:
+        if together:
+            staged = service.outbox.stage_many(events, tx)
+        else:
+            staged = [service.outbox.stage(event, tx) for event in events]
+        if then:
+            then(tx)
+        service.book(tx)
+    return staged
+
+
+def fail(error):
+    def raise_it(_):
+        raise error
+
+    return raise_it
+
+
+@pytest.mark.parametrize("together", [False, True])
+@pytest.mark.parametrize("kind", ["event", "photo"])
+def test_a_repeat_is_already_staged_only_if_it_adds_and_changes_nothing(service, kind, together):
+    make = getattr(service, kind)
+    claim, photo, added, changed = (
+        service.event("claim"),
+        make("1"),
+        make("2"),
+        make("1", group_id="g", event_version=2),
+    )
+    file(service, claim, photo, together=together)
+    for events, error in [
+        ([claim, photo], AlreadyStaged),
+        ([photo, claim], AlreadyStaged),
+        ([claim], AlreadyStaged),
+        ([claim, photo, make(None)], AlreadyStaged),
+        ([claim, photo, added], Conflict),
+        ([claim, changed], Conflict),
+    ]:
+        with pytest.raises(error):
+            file(service, *events, together=together)
+    with pytest.raises(Conflict, match="claim was staged before, but 2 in the same"):
+        file(service, added, claim, together=together)
+    assert (service.staged(), service.rows()) == (["1", "claim"], ["booking"])
+
+
+def test_a_true_repeat_uploads_nothing_and_returns_what_the_first_did(service):
+    def events():
+        return [service.event("claim"), service.photo("1"), service.photo(None, idempotency_key="2")]
+
+    first, again = file(service, *events()), []
+    with pytest.raises(AlreadyStaged), service.outbox.transaction() as tx:
+        again += [service.outbox.stage(event, tx) for event in events()]
+    assert (again, service.uploads()) == (first, 2)
+
+
+def test_a_stream_that_cannot_seek_is_compared(service):
+    class Stream(BytesIO):
+        def seekable(self):
+            return False
+
+    file(service, service.photo("1", Stream(b"a")))
+    for content, error in [(b"a", AlreadyStaged), (b"b", Conflict)]:
+        with pytest.raises(error):
+            file(service, service.photo("1", Stream(content)))
+
+
+def test_the_advice_after_a_conflict_sends_the_added_photo(service):
+    file(service, service.event("claim"))
+    with pytest.raises(Conflict, match="send what's new in a request of its own"):
+        file(service, service.event("claim"), service.photo("1"))
+    file(service, service.photo("1"))
+    assert service.staged() == ["1", "claim"]
+
+
+@pytest.mark.parametrize("added, error", [([], AlreadyStaged), (["1"], Conflict)])
+def test_a_write_that_fails_because_of_the_repeat_does_not_hide_it(service, added, error):
+    def insert(tx):
+        service.insert(tx, "claim")
+
+    file(service, service.event("claim"), then=insert)
+    with pytest.raises(error):
+        file(service, *map(service.event, ["claim", *added]), then=insert)
+    assert service.rows() == ["booking", "claim"]
+
+
+class SoldOut(PermanentError):
+    pass
+
+
+@pytest.mark.parametrize("error", [ValueError("sold out"), SoldOut("sold out")], ids=["plain", "subclass"])
+def test_an_error_of_the_application_becomes_already_staged_only_in_a_repeat(service, error):
+    with pytest.raises(type(error)):
+        file(service, service.event("claim"), then=fail(error))
+    file(service, service.event("claim"))
+    with pytest.raises(AlreadyStaged) as raised:
+        file(service, service.event("claim"), then=fail(error))
+    assert raised.value.__cause__ is error
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt(), Unavailable("no answer")], ids=["interrupt", "outage"])
+def test_an_interruption_is_never_taken_for_a_repeat(service, error):
+    file(service, service.event("claim"))
+    with pytest.raises(type(error)):
+        file(service, service.event("claim"), then=fail(error))
+
+
+def test_a_repeat_with_an_unreadable_photo_is_not_accepted(service, tmp_path):
+    file(service, service.event("claim"))
+    with pytest.raises(InvalidEvent, match="cannot be read"):
+        file(service, service.event("claim"), service.photo("1", tmp_path / "missing"))
+
+
+def test_a_repeat_that_swallows_an_outage_is_not_accepted(service, monkeypatch):
+    def skip_photo(tx):
+        with monkeypatch.context() as patch, suppress(Unavailable):
+            patch.setattr(service.store, "rows", Mock(side_effect=Unavailable("no answer")))
+            service.outbox.stage(service.photo("1"), tx)
+
+    file(service, service.event("claim"))
+    with pytest.raises(Unavailable, match="was caught"):
+        file(service, service.event("claim"), then=skip_photo)
+
+
+def test_catching_the_error_inside_the_block_books_nothing_twice(service):
+    def request():
+        with service.outbox.transaction() as tx, suppress(AlreadyStaged):
+            service.outbox.stage(service.event("claim"), tx)
+            service.book(tx)
+
+    request()
+    with pytest.raises(AlreadyStaged):
+        request()
+    assert service.rows() == ["booking"]
+
+
+@pytest.mark.parametrize("together", [False, True])
+def test_an_event_that_is_staged_twice_is_not_said_to_be_committed(service, together):
+    with pytest.raises(InvalidEvent, match="claim was staged twice"):
+        file(service, service.event("claim"), service.event("claim"), together=together)
+    assert (service.staged(), service.rows()) == ([], [])
+
+
+def test_events_of_two_outboxes_are_compared_together(dynamodb, clients):
+    other = Outbox(dynamodb.outbox._producers, DynamoDbOutbox(clients.dynamodb, create_table(clients)))
+
+    def stage(name):
+        return lambda tx: other.stage(dynamodb.event(name), tx)
+
+    file(dynamodb, dynamodb.event("claim"), then=stage("claim"))
+    for name, error in [("claim", AlreadyStaged), ("added", Conflict)]:
+        with pytest.raises(error):
+            file(dynamodb, dynamodb.event("claim"), then=stage(name))
+
+
+# --- DynamoDB -------------------------------------------------------------------------------------------------------
+
+
+def test_a_loop_of_inline_events_is_checked_with_one_read(dynamodb, monkeypatch):
+    monkeypatch.setattr(dynamodb.store, "rows", read := Mock(wraps=dynamodb.store.rows))
+    file(dynamodb, *(dynamodb.event(str(number)) for number in range(50)))
+    assert (read.call_count, len(dynamodb.staged())) == (1, 50)
+
+
+@pytest.mark.parametrize("rival, error", [("ab", AlreadyStaged), ("abc", AlreadyStaged), ("a", Conflict)])
+@pytest.mark.parametrize("then", ["commits", "raises"])
+def test_a_rival_that_commits_after_the_read_is_compared_too(dynamodb, rival, error, then):
+    def race():
+        with dynamodb.outbox.transaction() as tx:
+            dynamodb.insert(tx, "claim")  # the first write to fail
+            dynamodb.outbox.stage_many(map(dynamodb.photo, "ab"), tx)
+            file(dynamodb, *map(dynamodb.photo, rival), then=lambda other: dynamodb.insert(other, "claim"))
+            if then == "raises":
+                raise LookupError
+
+    with pytest.raises(error):
+        race()
+    assert dynamodb.staged() == [*rival]
+
+
+def test_a_read_that_saw_half_of_a_rivals_commit_is_not_a_conflict(dynamodb, monkeypatch):
+    file(dynamodb, *map(dynamodb.event, "ab"))
+    rows = dynamodb.store.rows
+    monkeypatch.setattr(dynamodb.store, "rows", lambda keys, _tx=None: rows(keys[:1]))
+    with pytest.raises(AlreadyStaged):
+        file(dynamodb, *map(dynamodb.event, "ab"))
+
+
+def withdraw(dynamodb, name, *, meanwhile=lambda: None, writes=True):
+    with dynamodb.outbox.transaction() as tx:
+        dynamodb.outbox.stage(dynamodb.event(name), tx)
+        account = tx.get(dynamodb.table, {"pk": "account"}) or {"pk": "account", "cents": 100}
+        meanwhile()
+        if writes:
+            tx.put(dynamodb.table, {**account, "cents": account["cents"] - 10})
+
+
+@pytest.mark.parametrize("writes", [True, False])
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_block_commits_only_if_what_it_read_is_unchanged(dynamodb, writes, exists):
+    if exists:
+        withdraw(dynamodb, "first")
+    with pytest.raises(Unavailable, match=r"changed after tx\.get\(\).*nothing was written; repeat"):
+        withdraw(dynamodb, "slow", meanwhile=lambda: withdraw(dynamodb, "fast"), writes=writes)
+    assert "slow" not in dynamodb.staged()
+    withdraw(dynamodb, "slow", writes=writes)
+    assert dynamodb.items() == [{"pk": "account", "cents": 90 - 10 * (writes + exists)}]
+
+
+def test_the_same_request_twice_at_once_withdraws_once(dynamodb):
+    with pytest.raises(AlreadyStaged):
+        withdraw(dynamodb, "same", meanwhile=lambda: withdraw(dynamodb, "same"))
+    assert dynamodb.items() == [{"pk": "account", "cents": 90}]
+
+
+@pytest.mark.parametrize("is_torn", [True, False])
+def test_an_error_after_inconsistent_reads_asks_for_a_repeat(dynamodb, is_torn):
+    def check_books():
+        with dynamodb.outbox.transaction() as tx:
+            tx.get(dynamodb.table, {"pk": "account"})
+            if is_torn:
+                withdraw(dynamodb, "between")
+            tx.get(dynamodb.table, {"pk": "ledger"})
+            raise ArithmeticError
+
+    with pytest.raises(Unavailable if is_torn else ArithmeticError):
+        check_books()
+
+
+def test_a_failed_condition_beside_a_read_keeps_its_declared_error(dynamodb):
+    def order():
+        with dynamodb.outbox.transaction() as tx:
+            tx.get(dynamodb.table, {"pk": "stock"})
+            tx.put(
+                dynamodb.table, {"pk": "stock"}, condition="attribute_exists(pk)", if_condition_fails=SoldOut("none")
+            )
+
+    with pytest.raises(SoldOut):
+        order()
+
+
+@pytest.mark.parametrize("catches", [False, True])
+def test_a_read_that_is_refused_commits_nothing_and_advises_no_handlers_grant(dynamodb, catches):
+    def read(tx):
+        with suppress(CommitFailed) if catches else nullcontext():
+            tx.get(Table("missing", partition_key="pk"), {"pk": "a"})
+
+    with pytest.raises(CommitFailed, match="grant_read_write_data"):
+        file(dynamodb, dynamodb.event("claim"), then=read)
+    assert dynamodb.staged() == []
+
+
+# --- PostgreSQL -----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("catches", [False, True])
+def test_an_early_commit_books_a_repeat_only_once(postgres, catches):
+    def commit(tx):
+        postgres.book(tx)
+        with suppress(AlreadyStaged) if catches else nullcontext():
+            tx.commit()
+
+    file(postgres, postgres.event("claim"), then=commit)
+    with pytest.raises(AlreadyStaged):
+        file(postgres, postgres.event("claim"), then=commit)
+    assert postgres.rows() == ["booking"] * 2
+
+
+def test_an_error_after_an_early_commit_is_not_taken_for_a_repeat(postgres):
+    def commit_and_fail(tx):
+        tx.commit()
+        raise LookupError
+
+    with pytest.raises(LookupError):
+        file(postgres, postgres.event("claim"), then=commit_and_fail)
+
+
+@pytest.mark.parametrize("through", ["connection", "session"])
+def test_events_on_the_blocks_connection_or_session_belong_to_the_request(postgres, through):
+    def request(*names):
+        with postgres.outbox.transaction() as tx, Session(sa.create_engine(DRIVER, creator=tx.join)) as session:
+            for name in names:
+                postgres.outbox.stage(postgres.event(name), session if through == "session" else tx.connection)
+            session.execute(sa.text("INSERT INTO filed VALUES ('claim')"))
+            session.commit()
+
+    request("claim")
+    with pytest.raises(AlreadyStaged):
+        request("claim")
+    with pytest.raises(Conflict):
+        request("claim", "added")
+    assert (postgres.staged(), postgres.rows()) == (["claim"], ["claim"])
+
+
+def test_an_event_that_a_savepoint_undid_can_be_staged_again(postgres):
+    def request():
+        with postgres.outbox.transaction() as tx:
+            for undoes in (True, False):
+                with tx.connection.transaction(force_rollback=undoes):
+                    postgres.outbox.stage(postgres.event("claim"), tx)
+                    postgres.book(tx)
+
+    request()
+    with pytest.raises(AlreadyStaged):
+        request()
+    assert (postgres.staged(), postgres.rows()) == (["claim"], ["booking"])
+
+
+def test_a_repeat_that_swallows_its_failed_insert_is_already_staged(postgres):
+    def insert(tx):
+        with suppress(psycopg.IntegrityError):
+            postgres.insert(tx, "claim")
+
+    def request():
+        with postgres.outbox.transaction() as tx:
+            postgres.outbox.stage(postgres.event("claim"), tx)
+            insert(tx)
+
+    request()
+    with pytest.raises(AlreadyStaged):
+        request()
+
+
+# --- Models ---------------------------------------------------------------------------------------------------------
+
+
+def file_models(service, name, claim="c-1", **fields):
+    with service.outbox.transaction() as tx:
+        service.outbox.stage(ClaimFiled(claim), tx, tenant_id=service.tenant, message_id=name, **fields)
+        return service.outbox.stage(ClaimAudited(claim), tx, tenant_id=service.tenant).message_id
+
+
+def test_a_model_takes_its_id_and_correlation_from_the_first_event_with_an_id(service):
+    derived = [file_models(service, "a", correlation_id="c-1"), file_models(service, "b")]
+    with pytest.raises(AlreadyStaged):
+        file_models(service, "a")
+    assert {row.message_id: (row.event_type, row.correlation_id) for row in service.staged_rows()} == {
+        "a": ("ClaimFiled", "c-1"),
+        derived[0]: ("ClaimAudited", "c-1"),
+        "b": ("ClaimFiled", None),
+        derived[1]: ("ClaimAudited", None),
+    }
+
+
+def test_a_repeat_that_changes_or_adds_a_model_is_a_conflict(service):
+    def request(*models):
+        with service.outbox.transaction() as tx:
+            service.outbox.stage_many([service.event("claim"), *models], tx, tenant_id=service.tenant)
+
+    request(ClaimAudited("a"))
+    for models in ([ClaimAudited("b")], [ClaimAudited("a"), ClaimFiled("a")]):
+        with pytest.raises(Conflict):
+            request(*models)
+    assert len(service.staged()) == 2
+
+
+def test_later_events_of_the_same_tenant_join_the_first_ones_conversation(service):
+    other = Event.json({}, event_type="Filed", tenant_id=f"{service.tenant}-other", message_id="other")
+    file(service, service.event("claim", correlation_id="c-1"), service.photo("1"), other)
+    assert [row.correlation_id for row in service.staged_rows()] == ["c-1", "c-1"]
+    assert [row.correlation_id for row in service.store.tenant_rows(other.tenant_id)] == [None]
+
+
+def test_a_model_needs_a_tenant_and_a_cause(service):
+    with service.outbox.transaction() as tx:
+        service.outbox.stage(service.event(None), tx)
+        with pytest.raises(InvalidEvent, match=r"message_id: missing for ClaimFiled, and no earlier event"):
+            service.outbox.stage(ClaimFiled("a"), tx, tenant_id=service.tenant)
+        service.outbox.stage(service.event("claim"), tx)
+        with pytest.raises(InvalidEvent, match=r"tenant_id: missing for ClaimFiled.*pass tenant_id"):
+            service.outbox.stage(ClaimFiled("a"), tx)
+    assert [row.event_type for row in service.staged_rows()] == ["Filed"] * 2
