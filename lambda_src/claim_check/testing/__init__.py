@@ -10,7 +10,8 @@
 
 Use `run_batch` for several events, `run_uploads` for the files of ``load_from``, `run_ingest` for the changes of an
 ``S3Ingest``, `run_exported` for a message exported from a dead-letter queue, and `InMemoryOutbox` for code that stages
-events. They're built on the same fakes as the library's own tests (`claim_check.testing.queue` and its siblings).
+events, and to deliver those to several handlers. They're built on the same fakes as the library's own tests
+(`claim_check.testing.queue` and its siblings).
 """
 
 from claim_check.testing.exports import run_exported

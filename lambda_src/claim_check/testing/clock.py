@@ -2,6 +2,7 @@
 
 import itertools
 import threading
+import time
 from collections.abc import Callable
 
 from claim_check.runtime import Runtime
@@ -61,3 +62,10 @@ class ManualClock:
             new_id=new_id or (lambda: f"id-{next(numbers)}"),
             telemetry=telemetry or Silent(),
         )
+
+
+class ClockOfTest(ManualClock):
+    """A clock that tells the test's own time, which freezegun or time-machine can move. It never sleeps either."""
+
+    def now(self) -> float:
+        return time.time()

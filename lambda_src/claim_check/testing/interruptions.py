@@ -2,12 +2,14 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, Final
 
 from claim_check.handler.call_loop import Paused
 from claim_check.handler.loads.loads import SimulatedConflict
 from claim_check.handler.loads.progress import Progress
 from claim_check.inbox import Position
+
+DEFAULT_INTERRUPTIONS: Final = 20
 
 
 @contextmanager

@@ -1,0 +1,96 @@
+"""Stores an `InMemoryOutbox`'s rows in memory, in place of a DynamoDB table."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from claim_check.dynamodb.transaction import Transaction
+from claim_check.dynamodb.writes import TableWrite
+from claim_check.handler.unit_of_work import find_unit
+from claim_check.outbox.items import OutboxItems, outbox_row
+from claim_check.outbox.rows import OutboxRow, refused_type
+from claim_check.spec.tables import PARTITION_KEY
+from claim_check.testing.committed_items import continues
+from claim_check.testing.inbox import UnitOfRun, is_event
+from claim_check.testing.results import OUTBOX_TABLE
+
+if TYPE_CHECKING:
+    from claim_check.testing.tables import TablesOfClient
+
+
+class OutboxRows(OutboxItems):
+    """The in-memory store behind an `InMemoryOutbox`."""
+
+    name = OUTBOX_TABLE
+
+    def __init__(self, writes: list[TableWrite], tables: TablesOfClient | None) -> None:
+        self._writes = writes
+        self._tables = tables
+        self._runs: dict[int, Sequence[TableWrite]] = {}
+        """The writes of each call of `run`, or a function like it, whose handler has used this outbox."""
+        self._own = _RowIndex()
+        self._of_run = _RowIndex()
+        self._lock = threading.Lock()
+
+    def join(self, tx: object) -> Transaction:
+        """Accept only a DynamoDB transaction. Otherwise, raise an error that explains how to test with PostgreSQL."""
+        if not isinstance(tx, Transaction):
+            raise refused_type(
+                tx,
+                limit="the tx of a handler that writes to DynamoDB, or the one from outbox.transaction()",
+                fix="to stage in a PostgreSQL transaction, pass the database URL: InMemoryOutbox(database=url)",
+            )
+        if isinstance(unit := find_unit(tx), UnitOfRun) and unit.committed is not self._writes:
+            self._runs[id(unit.committed)] = unit.committed
+        return super().join(tx)
+
+    def take_rows_of_runs(self) -> list[OutboxRow]:
+        """Return the events that handlers have committed in runs of their own since the last call."""
+        writes = [write for run in self._runs.values() for write in run]
+        self._runs.clear()
+        return [outbox_row(write.item or {}) for write in writes if is_event(write)]
+
+    def rows(self, keys: Sequence[str], tx: object = None) -> Mapping[str, OutboxRow]:
+        """Return the committed rows that have these keys.
+
+        Rows come from two places:
+
+        - Transactions that were opened with ``outbox.transaction()``.
+        - Handler transactions that committed earlier in the same test run as ``tx``.
+        """
+        rows = self._own.rows(self._writes, keys)
+        if isinstance(unit := find_unit(tx), UnitOfRun):
+            rows |= self._of_run.rows(unit.committed, keys)
+        return rows
+
+    def commit(self, writes: Sequence[TableWrite], *, token: str) -> int | None:  # noqa: ARG002 - commits are never retried
+        with self._lock:
+            for index, write in enumerate(writes):
+                if is_event(write) and self.rows([write.key[PARTITION_KEY]]):
+                    return index
+            if self._tables is not None and (refused := self._tables.apply(writes)):
+                return refused.index
+            self._writes.extend(writes)
+        return None
+
+
+class _RowIndex:
+    """Finds outbox rows in a growing list of writes. It reads each write once, since a load can stage many events."""
+
+    def __init__(self) -> None:
+        self._items: dict[object, Mapping[str, Any]] = {}
+        self._indexed: list[TableWrite] = []
+        self._lock = threading.Lock()
+
+    def rows(self, writes: Sequence[TableWrite], keys: Sequence[str]) -> dict[str, OutboxRow]:
+        with self._lock:
+            if not continues(writes, self._indexed):  # this is another run, or a test has cleared the list
+                self._items.clear()
+                self._indexed.clear()
+            for write in writes[len(self._indexed) :]:
+                self._indexed.append(write)
+                if write.table == OUTBOX_TABLE and write.item:
+                    self._items[write.item[PARTITION_KEY]] = write.item
+            return {key: outbox_row(self._items[key]) for key in keys if key in self._items}
