@@ -25,8 +25,10 @@ from claim_check import (
     batched,
 )
 from claim_check.errors import CommitFailed
+from claim_check.handler import batched as collector
 from claim_check.testing import InMemoryOutbox, run
 from claim_check.testing.outbox_rows import OutboxRows
+from tests.support.worker_world import PATIENCE_SECONDS
 
 ROWS = Table("rows", partition_key="pk")
 DAY = timedelta(days=1)
@@ -289,13 +291,14 @@ def test_consumers_have_different_effect_tokens_which_are_the_same_in_every_test
     assert len(set(tokens())) == 2
 
 
-def test_a_batched_function_gets_a_whole_batch():
+def test_a_batched_function_gets_a_whole_batch(monkeypatch):
+    monkeypatch.setattr(collector, "QUIET_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr(collector, "LONGEST_WAIT_SECONDS", PATIENCE_SECONDS)
     outbox, batches = InMemoryOutbox(), []
     add = batched(size=3)(lambda identities: batches.append(sorted(identities)))
     send(outbox, "a", "b", "c")
     outbox.deliver({"events": lambda message, _tx: add(message.message_id)}, batch_size=3)
-    assert sorted(name for batch in batches for name in batch) == ["a", "b", "c"]
-    assert len(batches) < 3
+    assert batches == [["a", "b", "c"]]
 
 
 def test_a_batch_that_crashes_commits_each_message_once_and_keeps_its_dead_letter():
