@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from types import BuiltinMethodType, MethodType
-from typing import Final
+from typing import Any, Final
 from uuid import uuid4
 
 from claim_check.consume.batch import Consumer
@@ -33,8 +33,11 @@ from claim_check.spec.limits import LAMBDA_MAX_SECONDS, LEASE_SLACK_SECONDS
 from claim_check.testing.faults import Crash
 from claim_check.testing.world import Simulation
 
-type Handlers = Mapping[str, Handler | Sequence[Handler]]
-"""For each destination, the handler of its queue, or the handlers that subscribe to its topic."""
+type Handlers = Mapping[Any, Any]
+"""For each destination, the handler of its queue, or a list of the handlers that subscribe to its topic.
+
+It's checked at run time, because mypy infers ``dict[str, object]`` for a variable that mixes the two.
+"""
 
 _CRASH_SECONDS: Final = LAMBDA_MAX_SECONDS + LEASE_SLACK_SECONDS + 1
 """The time after which a crashed attempt's lease has ended."""

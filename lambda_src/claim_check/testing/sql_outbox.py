@@ -1,11 +1,13 @@
 """Stores an `InMemoryOutbox`'s rows in a PostgreSQL test database."""
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime
 
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
-from claim_check.sql import Connection
+from claim_check.sql import Connection, PostgresInbox
 from claim_check.sql.database import OwnDatabase
 from claim_check.sql.migrations import migrate
 
@@ -22,7 +24,7 @@ def connect(url: str) -> Connection:
 
 
 class DatabaseOfTest(OwnDatabase):
-    """A test database that doesn't pool its connections.
+    """A test database that pools its connections only during `InMemoryOutbox.deliver`.
 
     An open connection would stop a test framework from dropping the database.
     """
@@ -30,11 +32,24 @@ class DatabaseOfTest(OwnDatabase):
     def __init__(self, url: str) -> None:
         """Connect to the database and create the library's tables."""
         super().__init__(lambda: connect(url))
+        self._is_pooling = False
         migrate(self)
 
+    @contextmanager
+    def inbox(self) -> Iterator[PostgresInbox]:
+        """Yield an inbox in this database, and keep the connections open until the block ends."""
+        self._is_pooling = True
+        try:
+            yield PostgresInbox(self)
+        finally:
+            self._is_pooling = False
+            self.close()
+
     def give_back(self, connection: Connection) -> None:
-        """Close the connection instead of returning it to a pool."""
-        connection.close()
+        if self._is_pooling:
+            super().give_back(connection)
+        else:
+            connection.close()
 
     def staged(self, key_prefix: str) -> list[Envelope]:
         """Return the committed envelopes of one outbox, which is identified by the ``key_prefix`` of its rows."""
