@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
+from aws_cdk import Token
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
@@ -12,10 +13,10 @@ from claim_check.settings import ConsumerSettings, InlineMode, ProducerSettings,
 from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES
 from claim_check.spec.state_settings import StateSettings
 from claim_check_cdk.base.findings import report
-from claim_check_cdk.base.tokens import known_bytes, known_seconds, number_text
+from claim_check_cdk.base.tokens import at_synth, known_bytes, known_seconds, number_text
 from claim_check_cdk.monitoring.alarm_set import service_name
 from claim_check_cdk.pipeline.props import accepted_versions
-from claim_check_cdk.pipeline.receivers import Receiver
+from claim_check_cdk.pipeline.receivers import Receiver, has_fair_queue, subscriber_variables
 from claim_check_cdk.pipeline.resources import Resources
 from claim_check_cdk.policies.payload_role import PayloadRole
 from claim_check_cdk.routes.subscription import Topic, destination_of, message_bytes_of
@@ -56,7 +57,7 @@ class Environment:
             inline=self._inline_mode(to_topic=topic is not None),
             inline_limit_bytes=min(DEFAULT_INLINE_LIMIT_BYTES if inline_limit is None else inline_limit, largest),
             before_send_seconds=known_seconds(self.resources.terms.before_send) or 0,
-            fair_queues=props["fair_queues"],
+            fair_queues=self._fair_queues(topic),
             service=producer_service(self.resources.consumer.scope, self.service, topic),
             wire_format=wire_format,
         )
@@ -117,6 +118,18 @@ class Environment:
         needs_bucket = props["payload_access"] == "none" or known_seconds(self.resources.terms.audit) != 0
         is_webhook = self.handler == WEBHOOK_HANDLER
         return props.get("inline") or ("never" if to_topic or (needs_bucket and not is_webhook) else "auto")
+
+    def _fair_queues(self, topic: Topic | None) -> bool | str:
+        """Return ``fair_queues``. Only the publisher can group messages, so it does if any subscriber asks for it."""
+        is_fair = self.resources.props["fair_queues"]
+        if is_fair or topic is None:
+            return is_fair
+
+        def of_subscribers() -> str:
+            subscribers = subscriber_variables(topic, self.resources.bucket.bucket)
+            return "true" if any(map(has_fair_queue, subscribers)) else "false"
+
+        return Token.as_string(at_synth(of_subscribers))
 
     def _shared_settings(self) -> dict[str, object]:
         return {

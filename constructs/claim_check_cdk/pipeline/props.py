@@ -76,7 +76,8 @@ class EventProps(TypedDict, total=False):
     fair_queues: Annotated[bool, Default(value=False)]
     """Whether producers use the tenant as the message group for events that have no group, so that a standard queue
     shares consumers fairly among tenants. This doesn't order events. It also applies to `load_from`, unless several
-    tenants share a bucket. It doesn't apply to events from an event bus."""
+    tenants share a bucket. On a standard SNS topic, it applies to all of the app's publishers, so the other subscribers
+    get that group too. It doesn't apply to events from an event bus."""
 
     alarms: Annotated[bool, Default(value=True)]
     """Whether to create alarms. Pass False if you monitor the pipeline another way; it still emits metrics."""

@@ -99,6 +99,22 @@ def reserve_payloads_of(
     )
 
 
+def subscriber_variables(topic: Topic, bucket: s3.IBucket) -> list[Mapping[str, str]]:
+    """Return the variables of a topic's subscribers that may read ``bucket``. Call this only at synthesis."""
+    receivers = recorded_about(topic, Receiver, lookups=True)
+    return [one.variables for one in receivers if _may_share(one.buckets[0], bucket)]
+
+
+def _may_share(first: s3.IBucket, second: s3.IBucket) -> bool:
+    """Return False for two buckets that the app creates, as when stacks for two accounts look up one topic name."""
+    return is_imported(first) or is_imported(second) or is_same_resource(first, second)
+
+
+def has_fair_queue(variables: Mapping[str, str]) -> bool:
+    """Return whether a pipeline's producer variables come from ``fair_queues=True``."""
+    return variables.get(ProducerSettings.variable("fair_queues")) == "true"
+
+
 def has_plain_groups(variables: Mapping[str, str]) -> bool:
     """Return whether a pipeline's producer variables come from ``tenant_groups=False``."""
     return variables.get(ProducerSettings.variable("tenant_groups")) == "false"
