@@ -38,6 +38,12 @@ _SETTINGS_OF_HANDLERS: Final = (settings.OutboxSettings, settings.WebhookSetting
 _FIRST_STAND_IN: Final = 900_000_001
 """The first of the numbers that stand in for deploy-time values. A number is valid for name settings too."""
 
+_FEWER_DESTINATIONS: Final = (
+    "give the outbox fewer destinations, but keep those that you've deployed, because they may have unsent rows. "
+    "Replace several new ones with one that has a topic, to which each pipeline subscribes with its own event_types. "
+    "Or move new ones to a second Outbox, if the functions that stage their events don't need the first"
+)
+
 _LOG_GROUP: Final = "AWS::Logs::LogGroup"
 _DEV: Final = "POWERTOOLS_DEV"
 _DISABLED: Final = "POWERTOOLS_METRICS_DISABLED"
@@ -91,10 +97,15 @@ def _check_variables_size(function: Resource) -> Iterator[Finding]:
     if size > LAMBDA_MAX_ENV_BYTES:
         largest = max(variables, key=lambda name: len(variables[name]))
         limit = f"Lambda allows {LAMBDA_MAX_ENV_BYTES}. The largest is {largest}"
-        fix = "shorten it, for example by listing fewer tenants, event types or destinations"
+        fix = "shorten it, for example by listing fewer tenants or event types"
+        cause = None
         if largest == settings.ConsumerSettings.variable("load_from"):
             fix = "shorten the prefixes and tenant IDs in load_from(), or use a second pipeline"
-        yield Finding("settings", function, f"The environment variables have about {size} bytes", limit, fix)
+        elif largest == settings.OutboxSettings.variable("destinations"):
+            fix = _FEWER_DESTINATIONS
+            cause = variables[largest]  # The relay, the sweep, and each function that stages events have the same.
+        value = f"The environment variables have about {size} bytes"
+        yield Finding("settings", function, value, limit, fix, least=size, cause=cause)
 
 
 def _variables_of(function: Resource) -> dict[str, str]:

@@ -70,7 +70,7 @@ def _distinct(findings: Iterable[Finding]) -> Iterable[Finding]:
     distinct: dict[object, Finding] = {}
     for finding in sorted(findings, key=lambda finding: -(finding.least or 0)):
         limit = None if finding.least else finding.limit
-        distinct.setdefault((finding.rule, finding.resource, finding.value, limit), finding)
+        distinct.setdefault(finding.cause or (finding.rule, finding.resource, finding.value, limit), finding)
     return distinct.values()
 
 

@@ -16,6 +16,7 @@ from claim_check.outbox import Outbox as StagingOutbox
 from claim_check.outbox import wiring
 from claim_check.settings import ConsumerSettings, OutboxSettings, RelaySettings
 from claim_check_cdk import (
+    ClaimCheckFunction,
     ClaimCheckPipeline,
     FifoOptions,
     InboxTable,
@@ -27,7 +28,16 @@ from claim_check_cdk import (
     RetentionTerms,
 )
 from tests.support.metric_sources import of_alarm
-from tests.support.templates import acknowledged, findings, make_function, make_stack, only, resources, statements
+from tests.support.templates import (
+    acknowledged,
+    all_errors_of,
+    findings,
+    make_function,
+    make_stack,
+    only,
+    resources,
+    statements,
+)
 
 DAY = 86_400
 RELAY_HANDLER = "claim_check.handlers.outbox_relay"
@@ -188,6 +198,60 @@ def test_stage_environment_returns_valid_outbox_settings(sample: Sample, monkeyp
         "CLAIM_CHECK_OUTBOX_TABLE",
         "CLAIM_CHECK_OUTBOX_DESTINATIONS",
     }
+
+
+def destinations_of(outbox: Outbox) -> str:
+    return as_text(cdk.Stack.of(outbox).resolve(outbox.stage_environment()["CLAIM_CHECK_OUTBOX_DESTINATIONS"]))
+
+
+def test_a_destination_omits_only_the_defaults_that_the_previous_release_shares() -> None:
+    """A function can have another release of the library than its stack, so a changed default must be written."""
+    stack = make_stack()
+    outbox = Outbox(stack, "Outbox", destinations={"plain": make_pipeline(stack)})
+    text = destinations_of(outbox)
+    written = json.loads(text)["plain"]
+    assert written.keys() == {"producer"}
+    assert written["producer"].keys() == {"bucket", "queue_url", "inline", "before_send_seconds", "service"}
+    read = OutboxSettings.from_environment(OutboxSettings.to_environment(name="it", table="it", destinations=text))
+    producer = read.destinations["plain"].producer
+    sizes = (producer.inline_limit_bytes, producer.max_message_bytes, producer.max_payload_bytes)
+    assert sizes == (64 * 1024, 1024 * 1024, 512 * 1024 * 1024)
+    assert (producer.fair_queues, producer.wire_format) == (False, "claim-check")
+    assert read.destinations["plain"].on_poison == "block"
+
+
+def test_a_destination_keeps_every_value_that_is_not_a_default() -> None:
+    stack = make_stack()
+    sizes = {"inline_limit": cdk.Size.kibibytes(1), "max_payload": cdk.Size.mebibytes(1)}
+    pipeline = make_pipeline(stack, fair_queues=True, compression="gzip", **sizes)
+    producer = json.loads(destinations_of(Outbox(stack, "Outbox", destinations={"it": pipeline})))["it"]["producer"]
+    assert (producer["inline_limit_bytes"], producer["max_payload_bytes"]) == ("1024", "1048576")
+    assert (producer["fair_queues"], producer["compression"]) == ("true", "gzip")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fix", [None, "topic", "second outbox"])
+def test_too_many_destinations_give_one_error_whose_fixes_work(fix: str | None) -> None:
+    stack = make_stack("claim-check-orders-development")
+    bucket = PayloadBucket(stack, "Payloads")
+    pipelines = [make_pipeline(stack, f"Step{step}", bucket=bucket, event_types=[f"Type{step}"]) for step in range(13)]
+    outbox = Outbox(stack, "Outbox", destinations={one.node.id: one for one in pipelines[:9]})
+    stager = ClaimCheckFunction(
+        stack, "Api", handler="claim_check.handlers.lambda_handler", environment=outbox.stage_environment()
+    )
+    outbox.grant_stage(stager)
+    added = pipelines[9:]
+    if fix == "topic":
+        topic = sns.Topic(stack, "Steps")
+        for pipeline in added:
+            pipeline.subscribe(topic)
+        outbox.add_destination("steps", added[0], topic=topic)
+    else:
+        target = Outbox(stack, "Second") if fix else outbox
+        for pipeline in added:
+            target.add_destination(pipeline.node.id, pipeline)
+    errors = [text for _, text in all_errors_of(stack)]
+    assert ["give the outbox fewer destinations" in text for text in errors] == ([] if fix else [True])
 
 
 # --- Who may do what ------------------------------------------------------------------------------------------------
