@@ -1,5 +1,6 @@
 """Builds a consumer, and the store of its inbox, from their settings and AWS clients."""
 
+import sys
 from collections.abc import Callable
 from functools import partial
 
@@ -26,6 +27,7 @@ lazy from claim_check.aws.queue_limits import read_limits
 lazy from claim_check.aws.tenants import tenant_objects
 lazy from claim_check.drops.processor import DropProcessor
 lazy from claim_check.drops.repeated_uploads import RepeatedUploads
+lazy from claim_check.sql.annotated_handlers import load_driver_for
 
 
 def consumer(
@@ -63,9 +65,12 @@ def consumer(
         keep_messages=settings.keep_messages,
         runtime=runtime,
     )
+    handler = handler or load(settings.handler or "")
+    if "claim_check.sql" in sys.modules:  # otherwise, no handler can have its annotation
+        load_driver_for(handler, settings.event_types)
     decode = settings.foreign.decode if settings.foreign else None
     processor: MessageProcessor[Envelope] = Processor(
-        handler or load(settings.handler or ""),
+        handler,
         settings,
         inbox=inbox,
         objects=objects_of,

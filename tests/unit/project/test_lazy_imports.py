@@ -49,14 +49,14 @@ for file in sorted(root.rglob("*.py")):
         module = importlib.import_module(f".{name}", "claim_check")
         [alias.__value__ for alias in vars(module).values() if isinstance(alias, typing.TypeAliasType)]
     except ImportError as error:
-        print(name.partition(".")[0] if name.startswith("sql") else name)
+        print("sql.*" if name.startswith("sql.") and name != "sql.transaction" else name)
 """
 OF_OPTIONAL_PACKAGES = {
     "payloads.lost_values",
     "payloads.model_parsing",
     "private_apis.psycopg_statements",
     "rows.pydantic_models",
-    "sql",
+    "sql.*",
     "telemetry.tracing",
     "testing.sql_outbox",
 }
@@ -118,3 +118,59 @@ def test_importing_the_constructs_loads_none_of_the_cdk_modules_that_are_slow_an
 def test_importing_the_package_is_enough_to_reach_its_errors():
     program = "import claim_check; print(claim_check.errors.Stale.__name__)"
     assert printed_by(program) == ["Stale"]
+
+
+# --- A module that annotates one of its handlers with PostgreSQL's Transaction ---------------------------------------
+
+SHARED_MODULE = """
+from claim_check import Message, Router, Transaction, sql
+from claim_check.settings import ConsumerSettings
+router = Router()
+@router.on("Booked")
+def book(message: Message, tx: sql.Transaction): ...
+@router.on("Quoted")
+def quote(message: "Unknown.Message", tx: "sql.Transaction"): ...
+@router.on("Scored")
+def score(message: Message, tx: Transaction): ...
+"""
+START = """
+import os
+from claim_check.aws import wiring
+os.environ.update(AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test", AWS_DEFAULT_REGION="us-east-1")
+def start(handler, inbox_table="inbox", **more):
+    names = {"consumer": "it", "bucket": "bucket", "queue_url": "https://127.0.0.1/0/queue"}
+    wiring.consumer(ConsumerSettings(inbox_table=inbox_table, inbox_ttl_seconds=1, **names, **more), handler=handler)
+"""
+DRIVER_FIX = "PostgreSQL needs psycopg 3: No module named 'psycopg'. Fix: pip install 'psycopg[binary]', or pass store"
+
+
+def outcome_of(statement, hidden):
+    """Run a statement beside the shared module. Return its error, or else whether it has imported psycopg."""
+    program = (
+        f"try:\n    {statement}\n    print('psycopg' in sys.modules)\nexcept Exception as error:\n    print(error)"
+    )
+    return " ".join(printed_by(SHARED_MODULE + START + program, hidden))
+
+
+@pytest.mark.parametrize("hidden", [["psycopg"], []], ids=["missing", "installed"])
+@pytest.mark.parametrize("statement", ["start(score)", "start(router, event_types={'Scored': (1,)})"])
+def test_the_pipelines_that_use_dynamodb_do_not_import_psycopg(statement, hidden):
+    assert outcome_of(statement, hidden) == "False"
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "start(score, 'postgresql://user@127.0.0.1/name')",
+        "start(book)",
+        "start(quote)",
+        "start(router)",
+        "from claim_check.sql import Connection",
+        "sql.PostgresOutbox",
+        "import claim_check.sql.connecting",
+        "import claim_check.sql.migrations",
+    ],
+)
+def test_whatever_needs_psycopg_imports_it_at_once_or_says_how_to_get_it(statement):
+    assert DRIVER_FIX in outcome_of(statement, ["psycopg"])
+    assert outcome_of(statement, []) == "True"

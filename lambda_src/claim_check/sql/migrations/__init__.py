@@ -17,6 +17,8 @@ from contextlib import closing, nullcontext
 from importlib import resources
 from typing import Final
 
+import claim_check.sql.driver  # noqa: F401 - explains a missing psycopg
+
 import psycopg
 
 from claim_check.errors import InvalidSetting, ReadRefused
