@@ -350,6 +350,13 @@ def test_failed_synth_includes_the_apps_output_in_the_error(embedded_aws: Embedd
         cli.synth()
 
 
+def test_failed_synth_shows_a_traceback_without_color_escapes(embedded_aws: EmbeddedAws, tmp_path: Path) -> None:
+    cli = CdkCli(embedded_aws, SCRATCH, app="python -c 1/0", output=tmp_path)
+    with pytest.raises(CdkCliError, match="ZeroDivisionError: division by zero") as caught:
+        cli.synth()
+    assert "\x1b" not in str(caught.value)
+
+
 def test_cdk_command_is_killed_at_its_timeout(embedded_aws: EmbeddedAws, tmp_path: Path) -> None:
     cli = CdkCli(embedded_aws, SCRATCH, app="sleep 60", output=tmp_path, timeout=2)
     with pytest.raises(CdkCliError, match="longer than 2 s"):
