@@ -20,16 +20,18 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
+from itertools import batched
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
+from unittest.mock import patch
 
 from benchmarks import child
 from benchmarks.figure import BenchmarkError, Figure, Tally
 from benchmarks.pipeline import Pipeline, claim_record, event, handle, json_record
 from claim_check import Message, Router
 
-EXPECTED: Final = {"publish": 1.41, "consume": 5.2}
+EXPECTED: Final = {"publish": 1.46, "consume": 5.3}
 """The measured ratios. Update them if a change saves instructions, or is worth the extra ones."""
 
 TOLERANCE: Final = 1.15
@@ -37,6 +39,7 @@ ROUNDS: Final = 10
 HANDLER_LIMIT: Final = 1.03
 ORDER_LINES: Final = (10, 500)
 _BYTES: Final = 1024
+_TIMEOUT_SECONDS: Final = 600
 
 
 @dataclass
@@ -65,7 +68,7 @@ def measure(_: object = None) -> Iterator[Figure]:
 
 def measure_handlers(_: object = None) -> Iterator[Figure]:
     """Count the instructions that a typed handler and a middleware add to a small message and to a large one."""
-    counts = map(min, _counts("handlers"))  # the allocator and other threads add to some calls
+    counts = map(min, _counts("handlers"))  # the allocator and periodic work add to some calls
     for lines in ORDER_LINES:
         plain = next(counts)
         how = f"callgrind; an order of {lines} lines, for which the plain handler takes {plain:,} instructions"
@@ -75,7 +78,7 @@ def measure_handlers(_: object = None) -> Iterator[Figure]:
             yield Figure.at_most(name, ratio, HANDLER_LIMIT, unit=Tally.TIMES_THE_INSTRUCTIONS, how=how)
 
 
-def _counts(steps: str) -> list[list[int]]:
+def _counts(steps: str) -> list[tuple[int, ...]]:
     """Run `main` under Callgrind, and return the instructions of each call of each step."""
     if shutil.which("valgrind") is None:
         raise BenchmarkError("valgrind is not installed.")
@@ -84,11 +87,13 @@ def _counts(steps: str) -> list[list[int]]:
         command = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--dump-before=getppid"]
         command += [f"--callgrind-out-file={folder}/counts", sys.executable, "-m", __name__, steps]
         environment = {"PATH": os.environ["PATH"], "PYTHONHASHSEED": "0", "TMPDIR": name}
-        child.execute(command, environment=environment, timeout=600, what="callgrind", given="", log=folder)
+        child.execute(
+            command, environment=environment, timeout=_TIMEOUT_SECONDS, what="callgrind", given="", log=folder
+        )
         paths = sorted(folder.glob("counts.*"), key=lambda path: int(path.suffix[1:]))
         dumps = "".join(path.read_text(encoding="utf-8") for path in paths)
     _, *totals = map(int, re.findall(r"^totals: (\d+)", dumps, re.MULTILINE))
-    return [totals[first : first + ROUNDS] for first in range(0, len(totals), ROUNDS)]
+    return list(zip(*batched(totals, len(totals) // ROUNDS, strict=True), strict=True))
 
 
 def _pipeline() -> Pipeline:
@@ -142,6 +147,8 @@ def _handler_steps() -> list[Callable[[], object]]:
 def main(kind: str) -> None:
     """Run the steps for ``claims`` or for ``handlers``. Callgrind writes its counts at each call of ``getppid``."""
     gc.disable()
+    # Callgrind is so slow that a consumer's watcher would wake during some messages, depending on the machine's load.
+    patch("claim_check.consume.batch._TICK_SECONDS", _TIMEOUT_SECONDS).start()
     steps = _claim_steps() if kind == "claims" else _handler_steps()
     for step in steps * 2 * ROUNDS:  # Python specializes the code that runs often
         step()
@@ -150,10 +157,9 @@ def main(kind: str) -> None:
         while switch.poll() is None:
             pass  # Valgrind only reads the command while this process is busy
     os.getppid()
-    for step in steps:
-        for _ in range(ROUNDS):
-            step()
-            os.getppid()
+    for step in steps * ROUNDS:  # in turn, so that each step finds the caches and the heap in a similar state
+        step()
+        os.getppid()
     os._exit(0)
 
 
