@@ -1,7 +1,7 @@
 """The sections, subheadings, and table rows in which docs/benchmarks.md shows benchmark results."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
@@ -60,7 +60,7 @@ class Row:
     unit: Unit
     ours: float
     theirs: float
-    spread: Sequence[float] = ()
+    spread: Sequence[float] = field(default=(), kw_only=True)
 
     @property
     def shown_spread(self) -> str:
