@@ -2,15 +2,15 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from claim_check.access import foreign_locations
 from claim_check.errors import InvalidEnvelope
 from claim_check.foreign import spellings
 from claim_check.foreign.extended_client import Received, attribute_or_default
 from claim_check.messages.envelope import Envelope
-from claim_check.messages.envelope_codec import from_document
-from claim_check.messages.payload_kinds import is_compressed_reference
+from claim_check.messages.envelope_codec import from_document, payload_document
+from claim_check.messages.payload_kinds import Inline, is_compressed_reference
 from claim_check.settings import ForeignMessages
 from claim_check.spec.object_keys import TENANT_PLACEHOLDER
 from claim_check.spec.wire_format import (
@@ -20,12 +20,37 @@ from claim_check.spec.wire_format import (
     TEST_PREFIX,
 )
 
+JSON: Final = "application/json"
+SEND_OR_DECODE: Final = "Fix: send it, or read the message with ForeignMessages(decode=…)"
+
 QUOTED_TENANT: Final = "quotedTenantId"
 """The field for the tenant next to a `QuotedClaim`.
 
 The consumer's default tenant takes precedence, because release 0.3 ignored this value and the tenant is part of an
 event's identity.
 """
+
+
+class EnvelopeFields(TypedDict, total=False):
+    """What a format's reader found, under the envelope's names. Only `envelope_of` validates the sender's values."""
+
+    messageId: object
+    idempotencyKey: object
+    eventType: object
+    eventVersion: object
+    tenantId: object
+    quotedTenantId: object
+    correlationId: object
+    occurredAt: object
+    publishedAt: object
+    domainRef: object
+    payloadRef: dict[str, object]
+    inline: dict[str, object]
+
+
+def inline_field(payload: Inline) -> dict[str, object]:
+    field: dict[str, object] = payload_document(payload)["inline"]
+    return field
 
 
 def envelope_of(fields: Mapping[str, Any], received: Received, foreign: ForeignMessages) -> Envelope:

@@ -4,8 +4,8 @@ The formats are tried in this order:
 
 1. This library's envelope, or a pointer with an Extended Client attribute.
 2. The consumer's own decoder.
-3. A CloudEvent, an EventBridge event, or a hand-written claim, if the consumer detects these formats.
-4. Plain JSON, if the consumer has an ``id_field``, or else a plain body, unless it's a known kind of pointer.
+3. A CloudEvent or an EventBridge event (`events`), or a hand-written claim (`claims`), if the consumer detects them.
+4. `plain_json`, if the consumer has an ``id_field``, or else a plain body, unless it's a known kind of pointer.
 
 Whatever the format, `claim_check.consume.acceptance` then checks the tenant, event type, bucket, and key.
 """
@@ -18,20 +18,10 @@ from typing import Any, Final
 
 from claim_check.errors import InvalidEnvelope, PermanentError
 from claim_check.foreign import extended_client
+from claim_check.foreign.claims import EVENT_IDS, PARTS, SIZES, read_claim, reference_in
 from claim_check.foreign.envelopes import envelope_of
+from claim_check.foreign.events import is_cloud_event, is_eventbridge_event, read_cloud_event, read_eventbridge_event
 from claim_check.foreign.extended_client import Found, Received, is_envelope, is_marked, is_pointer, parsed, unwrapped
-from claim_check.foreign.formats import (
-    EVENT_IDS,
-    PARTS,
-    SIZES,
-    is_cloud_event,
-    is_eventbridge_event,
-    read_claim,
-    read_cloud_event,
-    read_eventbridge_event,
-    read_plain_json,
-    reference_in,
-)
 from claim_check.foreign.spellings import BYTE_ORDER_MARK, Fields
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Envelope
@@ -39,6 +29,7 @@ from claim_check.messages.envelope_codec import from_document, to_document
 from claim_check.settings import ForeignMessages
 from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_NODE_POINTER, DECODED, ENVELOPE_VERSION
 lazy from claim_check.foreign.decoder import Translate
+lazy from claim_check.foreign.plain_json import read_plain_json
 
 
 def read(delivery: Delivery, foreign: ForeignMessages, translate: Translate | None = None) -> Found:

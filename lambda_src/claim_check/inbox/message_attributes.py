@@ -20,7 +20,7 @@ from claim_check.spec.wire_format import (
     ATTRIBUTE_TRACEPARENT,
     FOREIGN_ATTRIBUTES,
 )
-lazy from claim_check.foreign.formats import beside_payload
+lazy from claim_check.foreign.other_fields import beside_payload
 
 _KEPT: Final = "attr"
 """The JSON field that holds the attributes for a rerun. The name is short to keep the inbox row small."""
