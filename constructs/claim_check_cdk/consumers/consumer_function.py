@@ -13,7 +13,7 @@ from constructs import Construct, IConstruct
 
 from claim_check_cdk.base.records import Record, record
 from claim_check_cdk.base.tokens import known, known_seconds
-from claim_check_cdk.base.validation import Mistakes
+from claim_check_cdk.base.validation import Mistake, Mistakes
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer
 from claim_check_cdk.functions.function_options import LAMBDA_DEFAULT_SECONDS
 from claim_check_cdk.functions.sizing import ConsumerSize
@@ -75,15 +75,8 @@ def check_function(
 
 def reserve_function(pipeline: Construct, function: lambda_.IFunction, *, fix: str) -> None:
     """Reserve a function for a pipeline, because a second pipeline would overwrite its environment variables."""
-    use_alone(
-        pipeline,
-        "function",
-        function,
-        argument="function",
-        value=f"'{function.node.path}'",
-        limit="already uses it, and a function can hold the settings of only one pipeline",
-        fix=fix,
-    )
+    limit = "already uses it, and a function can hold the settings of only one pipeline"
+    use_alone(pipeline, "function", function, conflict=Mistake("function", f"'{function.node.path}'", limit, fix))
 
 
 @dataclass(frozen=True)

@@ -28,7 +28,8 @@ from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.consumers.event_source import Worker, find_mappings
 from claim_check_cdk.consumers.queue_consumer import QueueConsumer, check_handler_name
 from claim_check_cdk.consumers.worker_storage import DEFAULT_STORAGE_GIB, IMAGE_GIB, MAX_STORAGE_GIB, WorkerStorage
-from claim_check_cdk.functions.claim_check_function import is_for_emulator, make_log_group
+from claim_check_cdk.functions.claim_check_function import make_log_group
+from claim_check_cdk.functions.function_asset import is_for_emulator
 from claim_check_cdk.functions.sizing import ConsumerSize, fix_for_size, ways_to_need_less
 from claim_check_cdk.monitoring.alarm_set import MESSAGES_VISIBLE, PERIOD_SECONDS, queue_metrics
 from claim_check_cdk.routes.route_order import deploy_before_routes

@@ -15,6 +15,7 @@ from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.functions.function_options import FunctionProps
+from claim_check_cdk.functions.own_options import passes_on_function_options
 from claim_check_cdk.stores.networks import endpoints_of
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
@@ -27,6 +28,7 @@ A new database or proxy can reject connections for several minutes. The trigger'
 """
 
 
+@passes_on_function_options
 @checks_arguments()
 class PostgresMigration(Construct):
     """Creates and updates the library's PostgreSQL tables when you deploy.

@@ -31,7 +31,7 @@ from claim_check_cdk.base.tokens import known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.consumers.consumer_function import set_environment
 from claim_check_cdk.consumers.props import HandlerProps
-from claim_check_cdk.functions.claim_check_function import reject_own_options
+from claim_check_cdk.functions.own_options import passes_on_function_options, reject_own_options
 from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
 from claim_check_cdk.pipeline.environment import WEBHOOK_HANDLER
 from claim_check_cdk.pipeline.props import EventProps
@@ -39,7 +39,7 @@ from claim_check_cdk.policies.grants import grant_key
 from claim_check_cdk.queues.message_queue import MessageQueue
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.retention_plan import RetentionPlan
-from claim_check_cdk.stores.exclusive import DefaultConsumerName
+from claim_check_cdk.stores.consumer_names import DefaultConsumerName
 from claim_check_cdk.stores.tables import DomainTable, grant_actions
 
 _MAX_DELAYS: Final = 60 * HOUR
@@ -75,6 +75,7 @@ class WebhookProps(HandlerProps, EventProps, total=False):
     """The `ClaimCheckPipeline` options that `WebhookDelivery` accepts and passes on."""
 
 
+@passes_on_function_options
 @checks_arguments(tokens=("batch_size", "inline", "max_concurrency"), unchecked=_FIXES)
 class WebhookDelivery(Construct):
     """Delivers each event to the HTTPS endpoints that are registered for its tenant.

@@ -35,6 +35,15 @@ class FunctionLogs(Record):
 
 
 @dataclass(frozen=True)
+class FunctionMemory(Record):
+    """A function's memory, and the advice for lowering it, which depends on who created the function."""
+
+    function: Construct
+    memory_mib: int
+    how_to_lower: str
+
+
+@dataclass(frozen=True)
 class Asset(Record):
     """The code that a construct has built for a function.
 

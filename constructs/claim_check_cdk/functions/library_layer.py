@@ -6,7 +6,7 @@ from constructs import Construct
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.records import record
 from claim_check_cdk.base.validation import Mistakes, describe
-from claim_check_cdk.functions.claim_check_function import build_asset, is_for_emulator
+from claim_check_cdk.functions.function_asset import build_asset, is_for_emulator
 from claim_check_cdk.functions.function_records import Layer
 from claim_check_cdk.functions.python_runtime import (
     NEEDS_PYTHON,

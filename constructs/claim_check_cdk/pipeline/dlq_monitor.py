@@ -31,6 +31,7 @@ from claim_check_cdk.buckets.bucket_policies import grant_objects, grant_read_en
 from claim_check_cdk.buckets.buckets import make_bucket
 from claim_check_cdk.consumers.props import archive_days
 from claim_check_cdk.functions.function_options import ExtensionProps, function_arguments
+from claim_check_cdk.functions.own_options import passes_on_function_options
 from claim_check_cdk.monitoring.alarm_set import (
     AlarmSet,
     Operand,
@@ -96,6 +97,7 @@ class ArchiveOptions:
     access_logs_prefix: str = "dlq-archive/"
 
 
+@passes_on_function_options
 @checks_arguments()
 class DlqMonitor(Construct):
     """Reports on dead-lettered messages and stuck events, and can archive messages before SQS deletes them.

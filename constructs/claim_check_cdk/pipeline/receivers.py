@@ -13,9 +13,10 @@ from claim_check_cdk.base.imported import is_imported
 from claim_check_cdk.base.records import AppRecord, Record
 from claim_check_cdk.base.resource_records import ResourceRecord, recorded_about
 from claim_check_cdk.base.same_resource import is_same_resource
+from claim_check_cdk.base.validation import Mistake
 from claim_check_cdk.pipeline.props import EventProps
 from claim_check_cdk.routes.subscription import Topic
-from claim_check_cdk.stores.exclusive import use_alone
+from claim_check_cdk.stores.exclusive import Part, compare_lookups, report_if_shared
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -80,23 +81,20 @@ def reserve_payloads_of(
         # Follow lookups only to avoid the error, because that freezes lazy names.
         return other_name not in names and other_name not in names_of_bucket(lookups=True)
 
-    # An import may be another subscriber's bucket, and the other settings may keep that bucket's claims away.
-    may_be_right = is_imported(bucket) or has_filters or any(map(props.get, ("foreign", "event_types", "tenants")))
-    use_alone(
-        pipeline,
-        "payloads of a topic",
-        topic,
+    conflict = Mistake(
         argument="topic",
         value=f"'{topic.node.path}'",
         limit="also subscribes to it but uses a different bucket, and each payload is stored in only one",
         fix="pass bucket=first_pipeline.bucket to the pipeline that you added later, without access_logs_bucket. "
         "If that pipeline is deployed, it loses access to its old payloads, so let its queue and DLQ empty "
         "first. If neither receives payloads that are stored in the other's bucket, acknowledge this finding instead",
-        part=(bucket.bucket_name, is_exempt),
-        overlaps=conflicts,
-        error="topic-bucket",
-        lookups_error=None if may_be_right else "topic-bucket",
     )
+    part = Part((bucket.bucket_name, is_exempt), overlaps=conflicts)
+    reservation = report_if_shared(pipeline, "topic-bucket", topic, conflict=conflict, part=part)
+    # An import may be another subscriber's bucket, and the other settings may keep that bucket's claims away.
+    may_be_right = is_imported(bucket) or has_filters or any(map(props.get, ("foreign", "event_types", "tenants")))
+    if not may_be_right:
+        compare_lookups(reservation, "topic-bucket")
 
 
 def subscriber_variables(topic: Topic, bucket: s3.IBucket) -> list[Mapping[str, str]]:

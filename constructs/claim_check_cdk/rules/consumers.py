@@ -15,7 +15,8 @@ from claim_check_cdk.consumers.consumer_function import ALLOW, AllowLoop
 from claim_check_cdk.consumers.event_source import Worker, other_mappings
 from claim_check_cdk.rules.findings import ConstructFinding, Finding
 from claim_check_cdk.rules.pack import rule
-from claim_check_cdk.stores.exclusive import RENAME, SAME_NAME, ConsumerName, DefaultConsumerName, LookupReservation
+from claim_check_cdk.stores.consumer_names import RENAME, SAME_NAME, ConsumerName, DefaultConsumerName
+from claim_check_cdk.stores.exclusive import LookupReservation
 from claim_check_cdk.stores.postgres_store import PostgresStore
 
 
@@ -38,11 +39,13 @@ def check_worker_is_only_reader(_: Templates, worker: Worker) -> Iterator[Constr
 
 
 @rule(LookupReservation)
-def check_lookups(_: Templates, reserved: LookupReservation) -> Iterator[ConstructFinding]:
+def check_lookups(_: Templates, lookup: LookupReservation) -> Iterator[ConstructFinding]:
     """Check that no earlier construct has reserved the same resources, through the same exports or SSM parameters."""
-    for other in reserved.earlier:
-        if all(map(is_same_lookup, other.resources, reserved.resources, strict=True)) and reserved.overlaps(other.part):
-            yield ConstructFinding(reserved.finding_id, reserved.user, str(reserved.conflict_with(other.path)))
+    mine = lookup.reservation
+    for other in lookup.earlier:
+        is_same = all(map(is_same_lookup, other.resources, mine.resources, strict=True))
+        if is_same and mine.part.overlaps(other.part.value):
+            yield ConstructFinding(lookup.finding_id, mine.user, str(mine.conflict_with(other, is_lookup=True)))
 
 
 @rule(DefaultConsumerName)

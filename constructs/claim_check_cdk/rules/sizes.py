@@ -7,7 +7,7 @@ from claim_check.spec.limits import GIB, LAMBDA_NEW_ACCOUNT_MEMORY_MIB, MIB
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.consumers.consumer_function import OwnFunctionSize
 from claim_check_cdk.consumers.worker_storage import IMAGE_GIB, MAX_STORAGE_GIB, WorkerStorage
-from claim_check_cdk.functions.claim_check_function import FunctionMemory
+from claim_check_cdk.functions.function_records import FunctionMemory
 from claim_check_cdk.rules.findings import ConstructFinding
 from claim_check_cdk.rules.pack import rule
 

@@ -24,7 +24,7 @@ from claim_check_cdk import (
     S3Ingest,
 )
 from claim_check_cdk.base.durations import DAY, HOUR
-from claim_check_cdk.functions import claim_check_function
+from claim_check_cdk.functions import claim_check_function, function_asset
 from tests.support.templates import PROJECT, errors_of, flags, imported_queue, make_stack, resources
 
 pytestmark = pytest.mark.slow
@@ -119,7 +119,7 @@ def test_a_publisher_policy_over_iams_size_limit_fails_synthesis():
 @pytest.fixture
 def small_limit(monkeypatch):
     """The library alone is then too large."""
-    monkeypatch.setattr(claim_check_function, "LAMBDA_MAX_CODE_BYTES", MIB)
+    monkeypatch.setattr(function_asset, "LAMBDA_MAX_CODE_BYTES", MIB)
     return {"handler": HANDLER, "handler_package": PROJECT / "docs" / "examples" / "first_pipeline" / "invoices"}
 
 

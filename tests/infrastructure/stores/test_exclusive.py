@@ -26,6 +26,7 @@ from claim_check_cdk import (
     Reconciler,
     S3Ingest,
 )
+from claim_check_cdk.base.validation import Mistake
 from claim_check_cdk.packaging.bundling import package_folder
 from claim_check_cdk.stores.exclusive import use_alone
 from tests.support.templates import accept, errors_of, make_stack, new_stack, without_function
@@ -142,7 +143,7 @@ def test_an_inbox_a_ledger_and_a_filtered_bucket_can_be_shared() -> None:
 
 def use(scope: cdk.Stack, construct_id: str, resource: cdk.IResource) -> None:
     user = Construct(scope, construct_id)
-    use_alone(user, "messages", resource, argument="queue", value="it", limit="has it", fix="take another")
+    use_alone(user, "messages", resource, conflict=Mistake("queue", "it", "has it", "take another"))
 
 
 @pytest.mark.parametrize(
