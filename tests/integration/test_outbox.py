@@ -211,6 +211,72 @@ def test_a_delayed_event_reaches_each_subscriber_of_a_fifo_topic_with_iam_enforc
     assert reminders[f"{PAYMENT_DUE}-soon"].updated_at >= due["soon"].timestamp()
 
 
+# --- Reading in a request ---------------------------------------------------------------------------------------------
+
+CHARGING = """
+import os
+
+from claim_check import ClaimCheckError, Event, Table
+from claim_check.outbox import Outbox
+
+ACCOUNTS = Table(os.environ["ACCOUNTS_TABLE"], partition_key="pk")
+
+
+def charge(request, _context):
+    outbox = Outbox.from_environment()
+    try:
+        with outbox.transaction() as tx:
+            outbox.stage(Event.json({}, event_type="Charged", tenant_id="acme", message_id=request["id"]), tx)
+            tx.get(ACCOUNTS, {"pk": "limits"})
+            account = tx.get(ACCOUNTS, {"pk": "account"})
+            tx.put(ACCOUNTS, {**account, "total": account["total"] + 1})
+    except ClaimCheckError as error:
+        return f"{type(error).__name__}: {error}"
+    return "charged"
+"""
+READING = ("GetItem", "UpdateItem", "ConditionCheckItem")
+
+
+def test_a_request_that_reads_needs_three_actions_on_its_table_with_iam_enforced(tmp_path: Path) -> None:
+    (tmp_path / "charging").mkdir()
+    (tmp_path / "charging/api.py").write_text(CHARGING)
+    app = cdk.App(outdir=str(tmp_path / "out"))
+    stack = cdk.Stack(app, "Shop")
+    outbox = Outbox(stack, "Outbox", destinations={"invoices": ClaimCheckPipeline(stack, "Invoices", alarms=False)})
+    accounts = DomainTable(stack, "Accounts").table
+    roles = {"Exact": READING, "Advised": (), **{f"No{one}": {*READING} - {one} for one in READING}}
+    for name, actions in roles.items():
+        api = ClaimCheckFunction(
+            stack,
+            name,
+            handler="charging.api.charge",
+            handler_package=tmp_path / "charging",
+            environment={"ACCOUNTS_TABLE": accounts.table_name, **outbox.stage_environment()},
+        )
+        outbox.grant_stage(api)
+        if actions:
+            accounts.grant(api, *(f"dynamodb:{action}" for action in sorted(actions)))
+        else:
+            accounts.grant_read_write_data(api)
+    app.synth()
+
+    with EmbeddedAws(enforce_iam=True) as aws:
+        shop = deploy(aws, tmp_path / "out")["Shop"]
+        table, key = shop.physical_id("Accounts", resource_type="AWS::DynamoDB::Table"), {"pk": {"S": "account"}}
+        aws.dynamodb.put_item(TableName=table, Item=key | {"total": {"N": "0"}})
+
+        def charge(name: str) -> str:
+            function = shop.physical_id(name, resource_type="AWS::Lambda::Function")
+            return json.load(aws.lambda_.invoke(FunctionName=function, Payload=json.dumps({"id": name}))["Payload"])
+
+        assert charge("Exact") == charge("Advised") == "charged"
+        assert charge("Exact").startswith("AlreadyStaged")
+        for action in READING:
+            answer = charge(f"No{action}")
+            assert all(text in answer for text in ("CommitFailed", f"dynamodb:{action}", "grant_read_write_data"))
+        assert aws.dynamodb.get_item(TableName=table, Key=key)["Item"]["total"] == {"N": "2"}
+
+
 # --- A restored table -------------------------------------------------------------------------------------------------
 # A deployed outbox is switched to a table that has pending rows, and whose stream was turned on afterward.
 

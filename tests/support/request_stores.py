@@ -4,6 +4,7 @@ import uuid
 from dataclasses import dataclass
 
 from claim_check import Condition, Event, Table
+from claim_check.aws.session import Clients
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.outbox import Outbox
 from claim_check.outbox.table import DynamoDbOutbox
@@ -87,5 +88,5 @@ class OnPostgres(OnDynamoDb):
 
 def service_on(store, request):
     if store == "dynamodb":
-        return OnDynamoDb(request.getfixturevalue("clients"))
+        return OnDynamoDb(Clients(request.getfixturevalue("embedded_aws").session))
     return OnPostgres(request.getfixturevalue("database"))

@@ -3,34 +3,26 @@
 The calls are recorded from a successful run, and a crash is tried before and after each one.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 import pytest
 
-from claim_check.dynamodb.transaction import Transaction
-from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import AlreadyStaged, Unavailable
-from claim_check.handler.message import Message
 from claim_check.outbox.failed import FailedRows
 from claim_check.testing.faults import Crash, When
-from tests.support.fakes.outbox_table import FakeOutboxTable
-from tests.support.harness import Fakes
+from tests.support.outbox_chain import LONG_ENOUGH, Chain, settle
 from tests.support.outbox_world import (
     BUCKET,
     DESTINATION,
     EVENT_TYPE,
-    REMAINING_SECONDS,
     OutboxWorld,
-    place_order,
     relay_settings,
-    until,
 )
 
 CONTENT = b"x" * 1000
 COMMON = {"content": CONTENT, "content_type": "text/plain"}
-LONG_ENOUGH = REMAINING_SECONDS + 30
 DELAY = 2 * LONG_ENOUGH
 
 
@@ -135,18 +127,6 @@ def test_crash_at_any_call_neither_loses_events_nor_sends_uncommitted_ones(step:
     assert sorted(set(world.sent())) == ["o-1", "o-2"]
 
 
-def settle(world: OutboxWorld) -> None:
-    """Let stream and sweep do their work, in new processes, until nothing is waiting."""
-
-    def step() -> None:
-        world.clock.advance(LONG_ENOUGH)
-        world.deliver()
-        world.sweep()
-
-    step()
-    until(lambda: {"PENDING", "SCHEDULED"}.isdisjoint(world.states()), step)
-
-
 def again(world: OutboxWorld) -> None:
     """The application repeats what it does not know to be done: that is safe, and says what was done."""
     for identity in ("o-1", "o-2"):
@@ -238,37 +218,6 @@ def test_a_delayed_event_that_is_discarded_at_any_call_is_sent_only_if_that_fail
 
 
 # --- In a consumer's transaction ------------------------------------------------------------------------------------
-
-
-@dataclass
-class Chain:
-    """A consumer whose handler commits an order and its outgoing message together with the inbox row."""
-
-    source: Fakes = field(default_factory=Fakes)
-
-    def __post_init__(self) -> None:
-        """Let both worlds share clock, faults and time."""
-        self.target = OutboxWorld(clock=self.source.clock, faults=self.source.faults)
-        self.source.table.applied = _Forwarding(self.target.table)
-
-    def handle(self, message: Message, tx: Transaction) -> None:
-        place_order(self.target.outbox(), tx, message.message_id, content=message.read(), content_type="text/plain")
-
-    def deliver(self) -> None:
-        self.source.deliver(self.source.consumer(self.handle))
-
-
-class _Forwarding(list[TableWrite]):
-    """Commits an inbox's writes to the outbox table, as if both were in one transaction."""
-
-    def __init__(self, table: FakeOutboxTable) -> None:
-        super().__init__()
-        self._table = table
-
-    def extend(self, writes: Iterable[TableWrite]) -> None:
-        committed = list(writes)
-        super().extend(committed)
-        self._table.apply(committed)
 
 
 def chain_boundaries() -> Iterator[object]:
