@@ -8,7 +8,7 @@ from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.notes import Code
 
-_SEND_AGAIN: Final = "have the sender publish the event again, with the same ID, and then delete this message"
+_SEND_AGAIN: Final = "have the sender publish the event again, with the same ID, and then delete the dead letter"
 
 
 class Remedy(Code):
