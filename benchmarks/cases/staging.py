@@ -3,6 +3,7 @@
 import json
 import uuid
 from collections.abc import Callable
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
@@ -18,20 +19,49 @@ from claim_check.spec.limits import DAY_SECONDS
 
 if TYPE_CHECKING:
     from benchmarks.sides import Round
+    from claim_check.outbox import Outbox
 
 EVENT_BYTES: Final = 200
+
+
+@dataclass
+class Line:
+    """One line of an order."""
+
+    sku: str
+    quantity: int
+
+
+@dataclass
+class OrderPlaced:
+    """The model that's staged."""
+
+    order: str
+    lines: list[Line]
 
 
 def in_dynamodb(count: int) -> list[Round]:
     """Stage events in DynamoDB. The other side makes one `TransactWriteItems` call."""
     dynamodb = boto3.client("dynamodb")
 
-    def plain() -> None:
-        puts = [{"TableName": "outbox", "Item": {"pk": {"S": key}, "body": {"S": body}}} for key, body in _rows(count)]
-        writes: Any = [{"Put": put | {"ConditionExpression": "attribute_not_exists(pk)"}} for put in puts]
-        dynamodb.transact_write_items(TransactItems=writes)
+    return cpu_time(_staging(count), lambda: _put_rows(dynamodb, _rows(count)))
 
-    return cpu_time(_staging(count), plain)
+
+def models_in_dynamodb(count: int, lines: int = 3) -> list[Round]:
+    """Stage dataclasses, with a call for each. The other side serializes them for one `TransactWriteItems` call."""
+    dynamodb = boto3.client("dynamodb")
+    outbox = _outbox(inbox_table())
+    order_lines = [Line(f"SKU-{number}", 1) for number in range(lines)]
+
+    def orders() -> list[OrderPlaced]:
+        return [OrderPlaced(str(uuid.uuid4()), order_lines) for _ in range(count)]
+
+    def ours() -> None:
+        with outbox.transaction() as tx:
+            for order in orders():
+                outbox.stage(order, tx, tenant_id="bench", message_id=order.order)
+
+    return cpu_time(ours, lambda: _put_rows(dynamodb, [(it.order, json.dumps(asdict(it))) for it in orders()]))
 
 
 def in_postgres(count: int) -> list[Round]:
@@ -54,10 +84,7 @@ def with_a_delay(count: int) -> list[Round]:
 def _staging(count: int, deliver_at: datetime | None = None) -> Callable[[], None]:
     """Return a function that stages and commits events, in the database that has the inbox."""
     table = inbox_table()
-    producer = ProducerSettings(bucket=BUCKET, queue_url=QUEUE_URL, before_send_seconds=2 * DAY_SECONDS)
-    destinations = {"orders": Destination(producer=producer)}
-    settings = OutboxSettings(name="bench", table=table, destinations=destinations, max_delay_seconds=DAY_SECONDS)
-    outbox = wiring.outbox(settings)
+    outbox = _outbox(table)
     connection = psycopg.connect(table, autocommit=True) if table.startswith("postgresql:") else None
 
     def stage() -> None:
@@ -66,6 +93,19 @@ def _staging(count: int, deliver_at: datetime | None = None) -> Callable[[], Non
             outbox.stage_many(events, connection or tx, deliver_at=deliver_at)
 
     return stage
+
+
+def _outbox(table: str) -> Outbox:
+    producer = ProducerSettings(bucket=BUCKET, queue_url=QUEUE_URL, before_send_seconds=2 * DAY_SECONDS)
+    destinations = {"orders": Destination(producer=producer)}
+    settings = OutboxSettings(name="bench", table=table, destinations=destinations, max_delay_seconds=DAY_SECONDS)
+    return wiring.outbox(settings)
+
+
+def _put_rows(dynamodb: Any, rows: list[tuple[str, str]]) -> None:
+    puts = [{"TableName": "outbox", "Item": {"pk": {"S": key}, "body": {"S": body}}} for key, body in rows]
+    writes = [{"Put": put | {"ConditionExpression": "attribute_not_exists(pk)"}} for put in puts]
+    dynamodb.transact_write_items(TransactItems=writes)
 
 
 def _rows(count: int) -> list[tuple[str, str]]:

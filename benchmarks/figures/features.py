@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from benchmarks import child, large_tables, pairs
-from benchmarks.cases import consuming, publishing, staging
+from benchmarks.cases import consuming, delivering, publishing, staging
 from benchmarks.far_database import DATABASE_SECONDS, FarDatabase
 from benchmarks.far_services import SQS_SECONDS
 from benchmarks.figure import Figure
@@ -75,6 +75,10 @@ def _partner_bucket(stand: Stand, size: int) -> Iterator[Environment]:
         yield lambda_environment(stand) | variables
 
 
+def _no_services(stand: Stand, _size: int) -> AbstractContextManager[Environment]:
+    return nullcontext(stand.bare_environment())
+
+
 def _emulator(stand: Stand, _size: int) -> AbstractContextManager[Environment]:
     return nullcontext(stand.environment())
 
@@ -119,6 +123,7 @@ _EVENTS: Final = Topic(Section.PUBLISHING, "Events vs. plain boto3", "boto3")
 _FILES: Final = Topic(Section.PUBLISHING, "Files vs. other code", "Other side")
 _FEATURES: Final = Topic(Section.FEATURES, "Features vs. plain code", "Plain code")
 _DELAYS: Final = Topic(Section.FEATURES, "Staging with and without a delay", "no delay")
+_TEST_KIT: Final = Topic(Section.FEATURES, "`deliver` vs. `run_batch`", "`run_batch`", ours="`deliver`")
 
 _SQL_HOW: Final = "Elapsed time. Both sides run the same statements, and give a message a lease and an inbox row."
 _FILES_HOW: Final = "Elapsed time. Both sides hash and upload each file, and send a pointer. Both compress the CSV."
@@ -134,6 +139,7 @@ _PARTNER: Final = Kind(FILES, FILES_HOW, _partner_bucket, rounds=15)
 _GET: Final = Kind(_FEATURES, "For `tx.get`, both commit conditional puts with an inbox row.", _dynamodb)
 _ORM: Final = Kind(_FEATURES, "An ORM writes the same rows inside and outside a handler.", _postgres, rounds=15)
 _UPLOAD: Final = Kind(_FEATURES, "For an upload, both presign, verify, and send a claim.", _emulator, rounds=9)
+_DELIVER: Final = Kind(_TEST_KIT, "CPU time. Both sides run one handler on the same events.", _no_services, rounds=5)
 
 CASES: Final = (
     Case(_MESSAGE, consuming.message_in_postgres, {"A small message": 1}),
@@ -179,6 +185,19 @@ CASES: Final = (
         (5.5,),
     ),
     Case(
+        Kind(_FEATURES, _STAGING_HOW, _dynamodb),
+        staging.models_in_dynamodb,
+        {"Staging 50 models in DynamoDB, a call for each": 50, "Staging one model in DynamoDB": 1},
+        (10,),
+        shown=2,
+    ),
+    Case(
+        Kind(_FEATURES, _STAGING_HOW, _dynamodb),
+        partial(staging.models_in_dynamodb, 1),
+        {"Staging a model of 1,000 lines in DynamoDB": 1000},
+        shown=0,
+    ),
+    Case(
         Kind(_FEATURES, _STAGING_HOW, _postgres),
         staging.in_postgres,
         {"Staging 50 events in PostgreSQL": 50, "Staging one event in PostgreSQL": 1},
@@ -200,6 +219,7 @@ CASES: Final = (
     Case(_ORM, consuming.with_sqlalchemy, {"SQLAlchemy, one row": 1, "SQLAlchemy, 1,000 rows": 1000}),
     Case(_ORM, consuming.with_django, {"Django, one row": 1, "Django, 1,000 rows": 1000}),
     Case(_UPLOAD, publishing.direct_upload, {"A direct upload of 1 kB": 1000, "A direct upload of 5 MB": 5 * _MB}),
+    Case(_DELIVER, delivering.in_a_test, {"`deliver`, 10 events": 10, "`deliver`, 1,000 events": 1000}, shown=0),
 )
 
 
