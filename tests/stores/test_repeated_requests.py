@@ -71,7 +71,7 @@ def test_a_repeat_is_already_staged_only_if_it_adds_and_changes_nothing(service,
         ([claim, photo], AlreadyStaged),
         ([photo, claim], AlreadyStaged),
         ([claim], AlreadyStaged),
-        ([claim, photo, make(None)], AlreadyStaged),
+        ([claim, photo, make(None)], Conflict if together else AlreadyStaged),
         ([claim, photo, added], Conflict),
         ([claim, changed], Conflict),
     ]:
@@ -126,7 +126,7 @@ class SoldOut(PermanentError):
     pass
 
 
-@pytest.mark.parametrize("error", [ValueError("sold out"), SoldOut("sold out")], ids=["plain", "subclass"])
+@pytest.mark.parametrize("error", [ValueError("sold out"), PermanentError("sold out")], ids=["plain", "permanent"])
 def test_an_error_of_the_application_becomes_already_staged_only_in_a_repeat(service, error):
     with pytest.raises(type(error)):
         file(service, service.event("claim"), then=fail(error))
@@ -147,6 +147,21 @@ def test_a_repeat_with_an_unreadable_photo_is_not_accepted(service, tmp_path):
     file(service, service.event("claim"))
     with pytest.raises(InvalidEvent, match="cannot be read"):
         file(service, service.event("claim"), service.photo("1", tmp_path / "missing"))
+
+
+@pytest.mark.parametrize("failure", ["unreadable", "destination", "generator"])
+def test_a_repeat_that_wraps_the_error_of_its_added_photo_is_not_accepted(service, tmp_path, failure):
+    def add_photo(tx):
+        photo = service.photo("1", tmp_path / "missing")
+        events = map(service.photo, [""]) if failure == "generator" else [photo]
+        try:
+            service.outbox.stage_many(events, tx, destination="other" if failure == "destination" else None)
+        except InvalidEvent as error:
+            raise LookupError from error
+
+    file(service, service.event("claim"))
+    with pytest.raises(LookupError):
+        file(service, service.event("claim"), then=add_photo)
 
 
 def test_a_repeat_that_swallows_an_outage_is_not_accepted(service, monkeypatch):
@@ -302,6 +317,15 @@ def test_an_early_commit_books_a_repeat_only_once(postgres, catches):
     with pytest.raises(AlreadyStaged):
         file(postgres, postgres.event("claim"), then=commit)
     assert postgres.rows() == ["booking"] * 2
+
+
+@pytest.mark.parametrize("together", [False, True])
+@pytest.mark.parametrize("rival, error", [("ab", AlreadyStaged), ("a", Conflict)])
+def test_a_rival_that_commits_between_the_read_and_the_insert_books_alone(postgres, together, rival, error):
+    postgres.world.faults.on("put_if_absent", lambda: file(postgres, *map(postgres.photo, rival)))
+    with pytest.raises(error):
+        file(postgres, *map(postgres.photo, "ab"), together=together)
+    assert (postgres.staged(), postgres.rows()) == ([*rival], ["booking"])
 
 
 def test_an_error_after_an_early_commit_is_not_taken_for_a_repeat(postgres):

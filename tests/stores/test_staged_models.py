@@ -68,14 +68,14 @@ def test_a_model_takes_the_tenant_and_correlation_of_the_message(store):
 
 def test_the_derived_id_is_a_stored_format():
     parts = {"cause_key": "scoring#acme#abc", "destination": "facts", "tenant_id": "acme", "event_type": "Scored"}
-    assert derived_id(cause_table="inbox", **parts) == "7edffced-7a94-582b-99ee-8395db53b82c"
+    assert derived_id(service="Claims/scoring", **parts) == "82f18c96-4610-59c5-a020-84466f9da0a3"
     outbox = InMemoryOutbox("facts")
     with outbox.transaction() as tx:
         outbox.stage(Approved(), tx, tenant_id="acme", message_id="request-1")
-        assert outbox.stage(Scored(1), tx, tenant_id="acme").message_id == "2280f420-9a41-5fc1-b37c-2a4550ce6674"
+        assert outbox.stage(Scored(1), tx, tenant_id="acme").message_id == "343e0bef-c28a-5d43-b8a2-1dd44e13309d"
     store = DynamoDb("facts")
     store.deliver(staging(store, Scored(1)), store.world.envelope(identity="message-1"))
-    assert store.staged() == ["52a3d56a-d03c-5a14-82d3-944c2161de1d"]
+    assert store.staged() == ["3b0bb625-9a79-5b27-ba6a-7320f219d6ab"]
 
 
 def test_each_cause_type_destination_and_tenant_gives_another_id(store):
@@ -93,6 +93,15 @@ def test_two_consumers_of_one_message_stage_two_events(store, monkeypatch):
     store.deliver(staging(store, Scored(1)), cause)
     monkeypatch.setattr("tests.support.harness.CONSUMER", "another")
     assert store.deliver(staging(store, Scored(1)), cause) == []
+    assert len(set(store.staged())) == 2
+
+
+def test_consumers_of_one_name_in_two_stacks_stage_two_events(store):
+    cause = store.world.envelope()
+    for stack in ("Fraud", "Coverage"):
+        forget_inbox(store)  # each has its own
+        store.options["service"] = f"{stack}/Pipeline"
+        assert store.deliver(staging(store, Scored(1)), cause) == []
     assert len(set(store.staged())) == 2
 
 

@@ -161,16 +161,25 @@ class HandlerCall:
     Attributes:
         unit: The handler's own transaction.
         writing_to: The transaction that is being written to: the handler's own, or that of a batch.
+        service: The consumer's service name, which tells it from a consumer of the same name in another stack.
         is_rerun: Whether an operator reopened the event after it was completed.
     """
 
     def __init__(
-        self, message: Message, unit: UnitOfWork, turn: Turn, new_progress: Callable[[], Progress], *, is_rerun: bool
+        self,
+        message: Message,
+        unit: UnitOfWork,
+        turn: Turn,
+        new_progress: Callable[[], Progress],
+        *,
+        service: str,
+        is_rerun: bool,
     ) -> None:
         self.message = message
         self.unit = unit
         self.writing_to = unit
         self.turn = turn
+        self.service = service
         self.is_rerun = is_rerun
         self._new_progress = new_progress
         self._progress: Progress | None = None

@@ -246,7 +246,10 @@ class AddingToRequest(Adding):
         return staged_as(row, prepared), row
 
     def _skip(self, entry: Entry, prepared: Prepared, stored: OutboxRow | None) -> Staged:
-        """Note an event of a transaction that won't commit, and return the result that it had the first time."""
+        """Note an event of a transaction that won't commit, and return its stored ID and object.
+
+        A row doesn't say whether its object is compressed, but the claim opens either way.
+        """
         envelope = prepared.envelope
         self._note(entry, envelope.message_id, envelope.fingerprint, stored)
         payload = prepared.payload
@@ -274,12 +277,13 @@ class AddingToRequest(Adding):
         self._note(entry, row.message_id, row.fingerprint, None)
 
     def _note(self, entry: Entry, message_id: str, fingerprint: str, stored: OutboxRow | None) -> None:
-        if entry.keys:
+        """An event without an ID counts, as a new one, only if it's listed with events that have one."""
+        if any(one.keys for one in self.entries):
             self.request.note(
                 Compared(
                     store=self.store,
                     keys=entry.keys,
-                    message_id=message_id,
+                    name=message_id if entry.keys else f"a {entry.event.event_type} without an ID",
                     fingerprint=fingerprint,
                     is_read=self._rows is not None,
                     stored=stored,

@@ -50,9 +50,9 @@ class Fields(SharedFields, total=False):
 
 @dataclass(frozen=True, slots=True)
 class _Cause:
-    """``key`` is the key of a handled message's inbox row, which names the consumer, or of an event's outbox row."""
+    """A handled message, with its consumer's service name and its inbox row's key, or an event's outbox row."""
 
-    table: str
+    service: str | None
     key: str
     tenant_id: str
     correlation_id: str | None
@@ -64,8 +64,8 @@ class _FirstEvent:
     cause: _Cause | None = None
 
 
-def derived_id(*, cause_table: str, cause_key: str, destination: str, tenant_id: str, event_type: str) -> str:
-    return str(uuid5(_NAMESPACE, json.dumps([cause_table, cause_key, destination, tenant_id, event_type])))
+def derived_id(*, service: str | None, cause_key: str, destination: str, tenant_id: str, event_type: str) -> str:
+    return str(uuid5(_NAMESPACE, json.dumps([service, cause_key, destination, tenant_id, event_type])))
 
 
 def completed(item: Any, fields: Mapping[str, Any], destination: str, unit: UnitOfWork | None) -> tuple[Event, bool]:
@@ -80,7 +80,7 @@ def completed(item: Any, fields: Mapping[str, Any], destination: str, unit: Unit
         if cause is None:
             raise _needs_id(event, unit)
         added["message_id"] = derived_id(
-            cause_table=cause.table,
+            service=cause.service,
             cause_key=cause.key,
             destination=destination,
             tenant_id=event.tenant_id,
@@ -88,7 +88,7 @@ def completed(item: Any, fields: Mapping[str, Any], destination: str, unit: Unit
         )
     is_derived = bool(added)
     if not event.correlation_id:
-        is_related = cause is not None and (is_derived or cause.tenant_id == event.tenant_id)
+        is_related = cause is not None and cause.tenant_id == event.tenant_id
         if inherited := _inherited_correlation(cause if is_related else None, unit):
             added["correlation_id"] = inherited
     if added:
@@ -118,7 +118,7 @@ def _event_of(model: object, fields: Mapping[str, Any], unit: UnitOfWork | None)
         raise IncompleteModel(
             "tenant_id",
             f"missing for {type(model).__name__}",
-            limit="only a model that's staged in a handler's tx takes the message's tenant",
+            limit="a model takes the message's tenant only in the tx of a pipeline's handler",
             fix="pass tenant_id=… with the model",
         )
     return Event.json(model, tenant_id=unit.call.message.tenant_id, **fields)
@@ -143,7 +143,7 @@ def _cause_in(unit: UnitOfWork | None) -> _Cause | None:
     if unit.call is None:
         return unit.attachment(_FirstEvent).cause
     message = unit.call.message
-    return _Cause("inbox", message.effect_token, message.tenant_id, message.correlation_id)
+    return _Cause(unit.call.service, message.effect_token, message.tenant_id, message.correlation_id)
 
 
 def _as_cause(event: Event, destination: str) -> _Cause | None:
@@ -151,7 +151,7 @@ def _as_cause(event: Event, destination: str) -> _Cause | None:
     if identity is None:
         return None
     key = tables.outbox_key(destination=destination, tenant_id=event.tenant_id, id_hash=object_keys.id_hash(identity))
-    return _Cause("outbox", key, event.tenant_id, event.correlation_id)
+    return _Cause(None, key, event.tenant_id, event.correlation_id)
 
 
 def _needs_id(event: Event, unit: UnitOfWork | None) -> InvalidEvent:
@@ -164,7 +164,7 @@ def _needs_id(event: Event, unit: UnitOfWork | None) -> InvalidEvent:
     return IncompleteModel(
         "message_id",
         f"missing for {event.event_type}, and {reason}",
-        limit="a model gets an ID in a handler's own tx, or after an event with an ID in outbox.transaction()",
+        limit="a model gets an ID in the tx of a pipeline's handler, or after an event with an ID in transaction()",
         fix=f"pass message_id=… to stage() or Event.json(), built from {source}, so that every attempt has the same",
     )
 

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from claim_check.errors import AlreadyStaged, Conflict, Unavailable
+from claim_check.errors import AlreadyStaged, ClaimCheckError, Conflict, PermanentError, Unavailable
 from claim_check.handler.unit_of_work import UnitOfWork
 from claim_check.outbox.rows import OutboxRow, StagingStore, other_content, stored_under
 
@@ -35,11 +35,11 @@ _PARTLY_REPEATED: Final = (
 
 @dataclass(slots=True, kw_only=True)
 class Compared:
-    """An event with an ID, and the row that an earlier transaction stored for it, as far as that's known."""
+    """An event, and the row that an earlier transaction stored for it, as far as that's known."""
 
     store: StagingStore
     keys: Sequence[str]
-    message_id: str
+    name: str
     fingerprint: str
     is_read: bool
     stored: OutboxRow | None = None
@@ -50,16 +50,24 @@ class Request:
 
     Attributes:
         is_repeat: Whether one of them is known to be stored, so that the transaction won't commit.
+        has_failed: Whether staging one of them raised an error, which the block may have wrapped in its own.
     """
 
     def __init__(self) -> None:
         self.is_repeat = False
+        self.has_failed = False
         self._events: list[Compared] = []
 
     def note(self, event: Compared) -> None:
         self._events.append(event)
         if event.stored is not None:
             self.is_repeat = True
+
+    def may_explain(self, error: Exception) -> bool:
+        """Whether a block's error may be the result of a repeat, rather than a sign that an event is missing."""
+        if self.has_failed or isinstance(error, AlreadyStaged | Conflict):
+            return False
+        return isinstance(error, PermanentError) or not isinstance(error, ClaimCheckError)
 
     def verdict(self, *, after_failure: bool) -> AlreadyStaged | Conflict | Unavailable | None:
         """Return the error that the block ends with if it's a repeat, or else None.
@@ -79,14 +87,14 @@ class Request:
                 return other_content(row)
         first = stored[0][1].message_id
         if new := next((one for one in self._events if one.stored is None), None):
-            return Conflict(_PARTLY_REPEATED.format(first, new.message_id))
+            return Conflict(_PARTLY_REPEATED.format(first, new.name))
         return AlreadyStaged(_REPEATED.format(first))
 
     def _read(self, events: Iterable[Compared]) -> None:
         """Look for the rows that haven't been found yet, with one read for each outbox."""
         missing: dict[int, list[Compared]] = defaultdict(list)
         for one in events:
-            if one.stored is None:
+            if one.keys and one.stored is None:
                 missing[id(one.store)].append(one)
         for wanted in missing.values():
             rows = wanted[0].store.rows([key for one in wanted for key in one.keys])
