@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from claim_check.dynamodb.transaction import Transaction
@@ -11,8 +12,9 @@ from claim_check.dynamodb.writes import TableWrite
 from claim_check.handler.unit_of_work import find_unit
 from claim_check.outbox.items import OutboxItems, outbox_row
 from claim_check.outbox.rows import OutboxRow, refused_type
+from claim_check.runtime import Runtime
 from claim_check.spec.tables import PARTITION_KEY
-from claim_check.testing.committed_items import continues
+from claim_check.testing.committed_items import CommittedItems, WatchedReads, continues
 from claim_check.testing.inbox import UnitOfRun, is_event
 from claim_check.testing.results import OUTBOX_TABLE
 
@@ -28,11 +30,30 @@ class OutboxRows(OutboxItems):
     def __init__(self, writes: list[TableWrite], tables: TablesOfClient | None) -> None:
         self._writes = writes
         self._tables = tables
+        self.items = CommittedItems(writes)
         self._runs: dict[int, Sequence[TableWrite]] = {}
         """The writes of each call of `run`, or a function like it, whose handler has used this outbox."""
         self._own = _RowIndex()
         self._of_run = _RowIndex()
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
+
+    def reader(self) -> TablesOfClient | None:
+        return self._tables
+
+    @contextmanager
+    def transaction(self, runtime: Runtime) -> Iterator[Transaction]:
+        if self._tables is not None:
+            with super().transaction(runtime) as tx:
+                yield tx
+            return
+        store = _StoreOfTransaction(self)
+        with store.transaction(runtime) as tx:
+            yield tx
+            store.own_writes = tx.writes
+
+    def commit_after(self, reads: WatchedReads, writes: Sequence[TableWrite], *, token: str) -> int | None:
+        with self._lock:
+            return self.commit(writes, token=token) if reads.holds() else 0
 
     def join(self, tx: object) -> Transaction:
         """Accept only a DynamoDB transaction. Otherwise, raise an error that explains how to test with PostgreSQL."""
@@ -74,6 +95,26 @@ class OutboxRows(OutboxItems):
                 return refused.index
             self._writes.extend(writes)
         return None
+
+
+class _StoreOfTransaction(OutboxItems):
+    """Answers one transaction's ``tx.get`` from memory. That adds no conditions, so that a put stays a put."""
+
+    name = OUTBOX_TABLE
+
+    def __init__(self, store: OutboxRows) -> None:
+        self.own_writes: Sequence[TableWrite] = ()
+        self._store = store
+        self._reads = WatchedReads(store.items)
+
+    def reader(self) -> WatchedReads:
+        return self._reads
+
+    def rows(self, keys: Sequence[str], tx: object = None) -> Mapping[str, OutboxRow]:
+        return self._store.rows(keys, tx)
+
+    def commit(self, writes: Sequence[TableWrite], *, token: str) -> int | None:  # noqa: ARG002 - they have the conditions
+        return self._store.commit_after(self._reads, self.own_writes, token=token)
 
 
 class _RowIndex:

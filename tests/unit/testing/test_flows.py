@@ -172,6 +172,26 @@ def test_requests_and_handlers_commit_to_moto(dynamodb):
     assert result.rows(ROWS) == outbox.rows(ROWS) == [{"pk": "n", "n": 2}]
 
 
+@pytest.mark.parametrize("with_moto", [False, True])
+def test_a_request_reads_what_a_handler_wrote_and_commits_only_if_that_is_unchanged(request, with_moto):
+    outbox = InMemoryOutbox(dynamodb=request.getfixturevalue("dynamodb") if with_moto else None)
+
+    def add(identity, meanwhile=lambda: None):
+        with outbox.transaction() as tx:
+            row = tx.get(ROWS, {"pk": "a"})
+            outbox.stage(event(identity), tx)
+            tx.put(ROWS, row | {"n": row.get("n", 0) + 1})
+            meanwhile()
+
+    send(outbox, "a")
+    outbox.deliver({"events": store})
+    add("first")
+    with pytest.raises(Unavailable, match="an item changed"):
+        add("overtaken", lambda: add("rival"))
+    assert outbox.rows(ROWS) == [{"pk": "a", "n": 2}]
+    assert [message.message_id for message in outbox.staged] == ["a", "first", "rival"]
+
+
 def test_a_handlers_sql_commits_once(postgres_server):
     outbox = InMemoryOutbox(database=postgres_server.url)
     with psycopg.connect(postgres_server.url, autocommit=True) as connection:
@@ -289,6 +309,18 @@ def test_consumers_have_different_effect_tokens_which_are_the_same_in_every_test
 
     assert tokens() == tokens()
     assert len(set(tokens())) == 2
+
+
+def test_two_consumers_that_stage_the_same_model_send_two_events(store_url):
+    @dataclass
+    class Done:
+        pass
+
+    outbox, seen = InMemoryOutbox("facts", "last", database=store_url), Seen()
+    send(outbox, "a", to="facts")
+    subscribers = [lambda _, tx: outbox.stage(Done(), tx, destination="last") for _ in range(2)]
+    assert outbox.deliver({"facts": subscribers, "last": seen}).dead_letters == {}
+    assert len(set(seen.ids)) == len(seen.ids) == 2
 
 
 def test_a_batched_function_gets_a_whole_batch(monkeypatch):
