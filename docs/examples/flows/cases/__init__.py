@@ -1,0 +1,1 @@
+"""Handles cases, each of which has several files and a deadline."""

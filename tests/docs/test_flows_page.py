@@ -1,0 +1,252 @@
+"""The recipes for a process of several steps give the right result through duplicates, crashes, and races."""
+
+import importlib
+import sys
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+from itertools import permutations
+from uuid import uuid4
+
+import pytest
+from freezegun import freeze_time
+from pydantic import BaseModel
+
+from claim_check import Conflict, Event, Producer, Router
+from claim_check.dynamodb.client import from_dynamodb
+from claim_check.testing import InMemoryOutbox, run_batch
+from claim_check_ops.local import EmbeddedAws
+from tests.support.deployed import command_environment, deploy
+from tests.support.pages import DOCS, EXAMPLES, synthesize
+from tests.support.waiting import wait_until
+
+TENANTS = ("acme", "globex")
+HOUR = timedelta(hours=1)
+
+
+class Process:
+    """The example's handlers, their outbox, and the notices that they have sent."""
+
+    def __init__(self, steps, dynamodb):
+        self.steps = steps
+        self.dynamodb = dynamodb
+        self.outbox = InMemoryOutbox("workflow", "extract", "notify", dynamodb=dynamodb, max_delay=720 * HOUR)
+        steps.outbox = lambda: self.outbox
+
+    def send(self, fact, tenants=TENANTS):
+        """Send a fact twice under different IDs, which no inbox can recognize as a repeat."""
+        for tenant in tenants * 2:
+            with self.outbox.transaction() as tx:
+                self.outbox.stage(fact, tx, destination="workflow", tenant_id=tenant, message_id=uuid4())
+
+    def deliver(self, *, crashes=1, **handlers):
+        steps = self.steps
+        usual = {"workflow": steps.workflow, "extract": steps.extract, "notify": steps.notify}
+        assert self.outbox.deliver(usual | handlers, crashes=crashes).dead_letters == {}
+
+    def notices(self):
+        kinds = {"CaseReady", "FilesStalled", "DeadlinePassed"}
+        return Counter((one.tenant_id, one.event_type) for one in self.outbox.staged if one.event_type in kinds)
+
+    def race(self, fact, rival):
+        """Deliver acme's ``fact``, while another process handles ``rival`` just before its commit."""
+        results = []
+
+        def handle(message, tx):
+            self.steps.workflow(message, tx)
+            if not results:
+                event = Event.json(rival, tenant_id="acme", message_id="rival")
+                with ThreadPoolExecutor(1) as pool:
+                    results.append(
+                        pool.submit(run_batch, self.steps.workflow, [event], dynamodb=self.dynamodb).result()
+                    )
+
+        if fact is not None:
+            self.send(fact, ("acme",))
+        self.deliver(workflow=handle, extract=[], crashes=0)
+        (result,) = results
+        assert result.dead_letters == {}
+        return [one.event_type for one in result.staged]
+
+
+@pytest.fixture
+def steps(monkeypatch):
+    monkeypatch.syspath_prepend(EXAMPLES / "flows")
+    monkeypatch.setenv("CASES_TABLE", "cases")
+    yield importlib.import_module("cases.steps")
+    for name in ("cases", "cases.events", "cases.steps"):
+        del sys.modules[name]
+
+
+@pytest.fixture
+def process(steps):
+    return Process(steps, None)
+
+
+@pytest.fixture
+def racing(steps, embedded_aws):
+    client = embedded_aws.dynamodb
+    client.create_table(
+        TableName="cases",
+        KeySchema=[{"AttributeName": "pk", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "pk", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    yield Process(steps, client)
+    client.delete_table(TableName="cases")
+
+
+@pytest.fixture
+def clock():
+    with freeze_time(datetime.now(UTC).replace(microsecond=0)) as frozen:
+        yield frozen
+
+
+def once(kind):
+    return Counter((tenant, kind) for tenant in TENANTS)
+
+
+def test_the_page_stays_short():
+    assert len((DOCS / "guides" / "flows.md").read_text().split()) <= 1100
+
+
+# --- A join -----------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("files", [["a"], ["a", "b", "c"], ["a", "", "a"]], ids=repr)
+def test_a_case_is_ready_once_after_its_last_file(process, steps, clock, files):
+    opened = steps.CaseOpened(case="c-17", files=files)
+    for tenant in TENANTS * 2:
+        steps.submit(tenant, opened)
+    process.send(opened)
+    process.deliver()
+    clock.tick(HOUR)
+    process.deliver()
+    assert process.notices() == once("CaseReady")
+    assert {one.correlation_id for one in process.outbox.staged if one.event_type != "CaseOpened"} == {"c-17"}
+
+
+def test_a_repeated_request_with_another_file_is_a_conflict(process, steps):
+    steps.submit("acme", steps.CaseOpened(case="c-17", files=["a"]))
+    with pytest.raises(Conflict):
+        steps.submit("acme", steps.CaseOpened(case="c-17", files=["a", "b"]))
+    assert len(process.outbox.staged) == 1
+
+
+@pytest.mark.parametrize("order", list(permutations("abc")), ids="".join)
+def test_files_finish_twice_and_in_any_order(process, steps, order):
+    process.send(steps.CaseOpened(case="c-17", files=list("abc")))
+    for name in order:
+        process.send(steps.FileExtracted(case="another", name=name))
+        process.deliver(extract=[])
+        assert not process.notices()
+        process.send(steps.FileExtracted(case="c-17", name=name))
+    process.deliver()
+    assert process.notices() == once("CaseReady")
+
+
+@pytest.mark.parametrize("rival, by_us", [("b", 1), ("a", 0)])
+def test_two_files_finish_at_once(racing, steps, rival, by_us):
+    racing.send(steps.CaseOpened(case="c-17", files=["a", rival]), ("acme",))
+    racing.deliver(extract=[])
+    by_rival = racing.race(steps.FileExtracted(case="c-17", name="a"), steps.FileExtracted(case="c-17", name=rival))
+    assert (racing.notices()["acme", "CaseReady"], by_rival.count("CaseReady")) == (by_us, 1 - by_us)
+
+
+def test_a_case_is_opened_twice_at_once(racing, steps):
+    opened = steps.CaseOpened(case="c-17", files=["a"])
+    assert racing.race(opened, opened) == ["FileAdded", "FilesDue"]
+    assert {one.event_type for one in racing.outbox.staged} == {"CaseOpened"}
+
+
+# --- A step that stalls -----------------------------------------------------------------------------------------------
+
+
+def test_a_case_stalls_once_and_can_still_become_ready(process, steps, clock):
+    process.send(steps.CaseOpened(case="c-17", files=["a", "b"]))
+    process.send(steps.FileExtracted(case="c-17", name="a"))
+    process.deliver(extract=[])
+    clock.tick(HOUR - timedelta(seconds=1))
+    process.deliver()
+    assert not process.notices()
+    clock.tick(1)
+    process.deliver()
+    assert process.notices() == once("FilesStalled")
+    process.send(steps.FileExtracted(case="c-17", name="b"))
+    process.deliver()
+    assert process.notices() == once("FilesStalled") + once("CaseReady")
+
+
+def test_the_last_file_finishes_while_the_timer_is_handled(racing, steps):
+    racing.send(steps.CaseOpened(case="c-17", files=["a"]), ("acme",))
+    racing.deliver(extract=[])
+    assert racing.race(steps.FilesDue(case="c-17"), steps.FileExtracted(case="c-17", name="a")) == ["CaseReady"]
+    assert not racing.notices()
+
+
+# --- A timer that can move --------------------------------------------------------------------------------------------
+
+
+def deadline(steps, version, hours):
+    return steps.DeadlineSet(case="c-17", version=version, at=datetime.now(UTC) + hours * HOUR)
+
+
+@pytest.mark.parametrize("hours", [(1, 2, 3), (3, 2, 1), (2, 1, 2)], ids=["later", "sooner", "and back"])
+@pytest.mark.parametrize("order", list(permutations(range(3))), ids=repr)
+def test_only_the_latest_deadline_passes(process, steps, clock, hours, order):
+    for version in order:
+        process.send(deadline(steps, version, hours[version]))
+    for hour in range(4):
+        process.deliver()
+        assert process.notices() == (once("DeadlinePassed") if hour >= hours[-1] else Counter())
+        clock.tick(HOUR)
+
+
+def test_a_deadline_moves_while_its_timer_is_handled(racing, steps):
+    racing.send(deadline(steps, 1, 1), ("acme",))
+    racing.deliver()
+    assert racing.race(steps.DeadlineDue(case="c-17", version=1), deadline(steps, 2, 2)) == ["DeadlineDue"]
+    assert not racing.notices()
+
+
+@pytest.mark.parametrize("ours, theirs", [(1, 2), (2, 1)])
+def test_a_deadline_moves_twice_at_once(racing, steps, ours, theirs):
+    racing.race(deadline(steps, ours, 1), deadline(steps, theirs, 1))
+    assert racing.outbox.rows("cases") == [{"pk": "deadline#acme#c-17", "version": 2}]
+
+
+# --- Changes and deployment -------------------------------------------------------------------------------------------
+
+
+def test_a_renamed_class_keeps_its_event_type():
+    class New(BaseModel):
+        case: str
+
+    outbox, router, seen = InMemoryOutbox(), Router(), []
+
+    @router.on(New, "Old")
+    def handle(fact: New) -> None:
+        seen.append(fact)
+
+    with outbox.transaction() as tx:
+        outbox.stage(New(case="c-17"), tx, event_type="Old", tenant_id="acme", message_id="1")
+    outbox.deliver({"events": router})
+    assert (outbox.staged[0].event_type, seen) == ("Old", [New(case="c-17")])
+
+
+@pytest.mark.integration
+@pytest.mark.slow
+def test_the_deployed_process_sends_its_notice(steps, tmp_path):
+    synthesize(EXAMPLES / "flows" / "app.py", tmp_path)
+    with EmbeddedAws(enforce_iam=True) as aws:
+        deploy(aws, tmp_path)
+        with command_environment(aws):
+            opened = steps.CaseOpened(case="c-17", files=["a", "b"])
+            Producer.from_stack("Cases", pipeline="Workflow").publish(Event.json(opened, tenant_id="acme"))
+        (inbox,) = (name for name in aws.dynamodb.list_tables()["TableNames"] if "NotifyInbox" in name)
+
+        def completed():
+            rows = map(from_dynamodb, aws.dynamodb.scan(TableName=inbox)["Items"])
+            return [row["eventType"] for row in rows if row.get("state") == "COMPLETED"]
+
+        assert wait_until(completed, what="the notice") == ["CaseReady"]
