@@ -1,6 +1,7 @@
 """The recipes for a process of several steps give the right result through duplicates, crashes, and races."""
 
 import importlib
+import shutil
 import sys
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +18,10 @@ from claim_check.dynamodb.client import from_dynamodb
 from claim_check.testing import InMemoryOutbox, run_batch
 from claim_check_ops.local import EmbeddedAws
 from tests.support.deployed import command_environment, deploy
-from tests.support.pages import DOCS, EXAMPLES, synthesize
+from tests.support.pages import DOCS, EXAMPLES
+from tests.support.programs import needs
+from tests.support.projects import SHARED_BUILDS, synthesize_project
+from tests.support.unlocked_packages import EXCLUDE_NEWER
 from tests.support.waiting import wait_until
 
 TENANTS = ("acme", "globex")
@@ -234,15 +238,19 @@ def test_a_renamed_class_keeps_its_event_type():
     assert (outbox.staged[0].event_type, seen) == ("Old", [New(case="c-17")])
 
 
+@needs("openssl")
 @pytest.mark.integration
 @pytest.mark.slow
-def test_the_deployed_process_sends_its_notice(steps, tmp_path):
-    synthesize(EXAMPLES / "flows" / "app.py", tmp_path)
+def test_the_deployed_process_sends_its_notice(tmp_path, monkeypatch):
+    if EXCLUDE_NEWER:
+        monkeypatch.setenv("UV_EXCLUDE_NEWER", EXCLUDE_NEWER[1])
+    project = shutil.copytree(EXAMPLES / "flows", tmp_path / "project")
+    (project / "cdk.json").write_text("{}")
     with EmbeddedAws(enforce_iam=True) as aws:
-        deploy(aws, tmp_path)
+        deploy(aws, synthesize_project(project, tmp_path / "assembly", SHARED_BUILDS))
         with command_environment(aws):
-            opened = steps.CaseOpened(case="c-17", files=["a", "b"])
-            Producer.from_stack("Cases", pipeline="Workflow").publish(Event.json(opened, tenant_id="acme"))
+            opened = Event.json({"case": "c-17", "files": ["a", "b"]}, event_type="CaseOpened", tenant_id="acme")
+            Producer.from_stack("Cases", pipeline="Workflow").publish(opened)
         (inbox,) = (name for name in aws.dynamodb.list_tables()["TableNames"] if "NotifyInbox" in name)
 
         def completed():

@@ -6,10 +6,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import cache
 
-from claim_check import AlreadyStaged, Event, Message, Router, Table, Transaction
-from claim_check.outbox import Outbox
-
-from .events import (
+from cases.events import (
     CaseOpened,
     CaseReady,
     DeadlineDue,
@@ -21,6 +18,8 @@ from .events import (
     FilesDue,
     FilesStalled,
 )
+from claim_check import AlreadyStaged, Event, Message, Router, Table, Transaction
+from claim_check.outbox import Outbox
 
 workflow = Router()
 
