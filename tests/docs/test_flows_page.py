@@ -78,7 +78,7 @@ def steps(monkeypatch):
     monkeypatch.syspath_prepend(EXAMPLES / "flows")
     monkeypatch.setenv("CASES_TABLE", "cases")
     yield importlib.import_module("cases.steps")
-    for name in ("cases", "cases.events", "cases.steps"):
+    for name in ("cases", "cases.steps"):
         del sys.modules[name]
 
 

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 from cases import steps
-from cases.events import CaseOpened
+from cases.steps import CaseOpened
 from freezegun import freeze_time
 
 from claim_check.testing import InMemoryOutbox

@@ -6,22 +6,55 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import cache
 
-from cases.events import (
-    CaseOpened,
-    CaseReady,
-    DeadlineDue,
-    DeadlinePassed,
-    DeadlineSet,
-    Fact,
-    FileAdded,
-    FileExtracted,
-    FilesDue,
-    FilesStalled,
-)
+from pydantic import AwareDatetime, BaseModel, Field
+
 from claim_check import AlreadyStaged, Event, Message, Router, Table, Transaction
 from claim_check.outbox import Outbox
 
 workflow = Router()
+
+
+class Fact(BaseModel):
+    case: str
+
+
+class CaseOpened(Fact):
+    files: list[str] = Field(min_length=1, max_length=50)
+
+
+class FileAdded(Fact):
+    name: str
+
+
+class FileExtracted(Fact):
+    name: str
+
+
+class CaseReady(Fact):
+    """Every file has been extracted."""
+
+
+class FilesDue(Fact):
+    """A timer: every file should have been extracted by now."""
+
+
+class FilesStalled(Fact):
+    """Some files weren't extracted in time."""
+
+
+class DeadlineSet(Fact):
+    at: AwareDatetime
+    version: int
+
+
+class DeadlineDue(Fact):
+    """A timer for one version of the deadline."""
+
+    version: int
+
+
+class DeadlinePassed(Fact):
+    """The current deadline has passed."""
 
 
 @cache
