@@ -1,10 +1,7 @@
 """Decides whether a block of ``outbox.transaction()`` repeats an earlier one, by comparing all of its events.
 
-::
-
-    with outbox.transaction() as tx:
-        outbox.stage(claim, tx)  # if this raised AlreadyStaged, a photo that the repeat has added would be lost
-        outbox.stage_many(photos, tx)
+A request stages a claim, and then its photos. If the claim's ``stage`` raised `AlreadyStaged`, a repeat with one more
+photo would be answered as accepted, and the photo lost.
 
 So a repeat only forbids the commit, and the block runs on. It ends with `AlreadyStaged` if every event with an ID is
 stored as it is, and with `Conflict` if only some are. A handler's ``tx`` can't work like this, because a handler
