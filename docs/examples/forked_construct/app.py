@@ -23,7 +23,7 @@ ClaimCheckPipeline(
     handler="invoices.handler:handle",
     handler_package=HANDLERS,
     timeout=TIMEOUT,
-    queue=TeamQueue(parts, "Queue", function_timeout=TIMEOUT, max_receive_count=57),  # the deployed count
+    queue=TeamQueue(parts, "Queue", function_timeout=TIMEOUT, max_receive_count=57),  # if the diff lowers it
     bucket=TeamBucket(parts, "Bucket"),
     alarm_topic=alarm_topic,
 )
