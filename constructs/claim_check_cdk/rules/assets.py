@@ -14,7 +14,7 @@ from claim_check_cdk.rules.pack import rule
 _AFTER_NAMING_AN_INDEX: Final = (
     "If you have a lock file, it may still pin the public package, so then lock again with --upgrade-package and each "
     "private package's name. If the index only mirrors PyPI, or this function needs nothing from it, acknowledge this "
-    "finding instead."
+    'finding instead, with cdk.Annotations.of(stack).acknowledge_warning("claim-check:package-index").'
 )
 
 

@@ -77,7 +77,7 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
 
     Library errors and `InvalidPayload` are described by their message. Any other error is described by its type and the
     innermost line of the application's own code. Where they apply, the description adds the violated PostgreSQL
-    constraint, the AWS error code or HTTP status, and the table to which access was denied.
+    constraint, an event's invalid field, the AWS error code or HTTP status, and the table to which access was denied.
 
     The frames are left out only for a library error that never passed through the application's code.
     """
@@ -124,6 +124,8 @@ def _details(error: Exception) -> str:
     description = ""
     if isinstance(error, errors.ClaimCheckError) and is_name(cause := error._aws_code):  # noqa: SLF001 - not public API
         description += f", {cause}"
+    if isinstance(error, errors.InvalidEvent) and is_name(error.field):  # its message can quote the value
+        description += f", field {error.field}"
     diagnostic = getattr(error.__cause__ or error, "diag", None)  # psycopg errors have this attribute
     if constraint := getattr(diagnostic, "constraint_name", None):
         description += f", constraint {constraint}"

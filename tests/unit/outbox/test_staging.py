@@ -439,6 +439,14 @@ def test_an_uncaught_denial_puts_its_aws_code_in_the_reason():
     assert world.row(sent).last_message.endswith(", AccessDenied")
 
 
+def test_the_reason_names_an_invalid_field_but_not_its_value():
+    world = Fakes()
+    sent = world.send()
+    world.deliver(world.consumer(lambda *_: event_of("o-1", group="not for logs")))
+    assert world.row(sent).last_message.endswith(", field group_id")
+    assert "not for logs" not in world.row(sent).last_message
+
+
 # --- Correlation IDs --------------------------------------------------------------------------------------------------
 # An event that a handler stages inherits the message's correlation ID.
 

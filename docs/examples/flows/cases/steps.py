@@ -8,7 +8,7 @@ from functools import cache
 
 from pydantic import AwareDatetime, BaseModel, Field
 
-from claim_check import AlreadyStaged, Event, Message, Router, Table, Transaction
+from claim_check import AlreadyStaged, Message, Router, Table, Transaction
 from claim_check.outbox import Outbox
 
 workflow = Router()
@@ -72,8 +72,14 @@ def key(kind: str, message: Message, fact: Fact) -> dict[str, str]:
 
 def submit(tenant: str, opened: CaseOpened) -> None:
     with suppress(AlreadyStaged), outbox().transaction() as tx:
-        event = Event.json(opened, tenant_id=tenant, message_id=f"opened-{opened.case}", correlation_id=opened.case)
-        outbox().stage(event, tx, destination="workflow")
+        outbox().stage(
+            opened,
+            tx,
+            destination="workflow",
+            tenant_id=tenant,
+            message_id=f"opened-{opened.case}",
+            correlation_id=opened.case,
+        )
 
 
 @workflow.on(CaseOpened)
