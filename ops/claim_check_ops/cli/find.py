@@ -129,7 +129,7 @@ def find(
         )
     shown = _to_show(result, limit)
     listing = _listing(shown, is_conversation=result.is_conversation, reveal=reveal) if shown else []
-    lines = [*_summary(result, shown, reveal=reveal), *_next_steps(result.events, by_id=bool(identity)), *_gaps(result)]
+    lines = [*_summary(result, shown, reveal=reveal), *_next_steps(result, by_id=bool(identity)), *_gaps(result)]
     terminal.show(partial(_document, result, shown, reveal=reveal), *listing, *lines, as_json=as_json)
     if not result.events or not result.complete:
         raise typer.Exit(terminal.FAILED)
@@ -239,9 +239,9 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool)
         yield f"Check the spelling of the tenant. Known tenants include {', '.join(result.other_tenants)}."
 
 
-def _next_steps(events: Sequence[FoundEvent], *, by_id: bool) -> Iterator[str]:
+def _next_steps(result: SearchResult, *, by_id: bool) -> Iterator[str]:
     commands = defaultdict[tuple[str, str], list[str]](list)
-    for event in events:
+    for event in result.events:
         if event.command is not None:
             commands[event.place, event.state].append(event.command)
     if commands:
@@ -251,7 +251,8 @@ def _next_steps(events: Sequence[FoundEvent], *, by_id: bool) -> Iterator[str]:
         newest = f" (showing the newest {_COMMANDS_PER_STATE})" if len(different) > _COMMANDS_PER_STATE else ""
         purpose = ". To preview canceling:" if by_id and state == "SCHEDULED" else ""
         yield f"  {place}: {len(suggested):,} {state}{newest}{purpose}"
-        for command in different[:_COMMANDS_PER_STATE]:
+        shown = different[-_COMMANDS_PER_STATE:] if result.is_conversation else different[:_COMMANDS_PER_STATE]
+        for command in shown:
             yield from wrapped_command(command, indent=4)
 
 

@@ -20,6 +20,7 @@ class UnverifiedIds:
     """
 
     event_id: str | None = None
+    idempotency_key: str | None = None
     tenant_id: str | None = None
     correlation_id: str | None = None
 
@@ -27,10 +28,16 @@ class UnverifiedIds:
     def of(cls, fields: Mapping[str, Any]) -> Self | None:
         ids = cls(
             event_id=_if_valid(text_field, fields, "messageId"),
+            idempotency_key=_if_valid(text_field, fields, "idempotencyKey"),
             tenant_id=_if_valid(name_field, fields, "tenantId"),
             correlation_id=_if_valid(text_field, fields, "correlationId"),
         )
         return None if ids == cls() else ids
+
+    @property
+    def of_event(self) -> set[str]:
+        """The IDs by which ``find --id`` finds the message."""
+        return set(filter(None, (self.event_id, self.idempotency_key)))
 
 
 def fields_in(delivery: Delivery) -> Mapping[str, Any]:

@@ -194,7 +194,10 @@ class ConsumerSearch:
 
     def _warn_of_dead_letters(self, sample: Sample) -> None:
         selection = self.reading.selection
-        undecoded = [(one, one.unverified or UnverifiedIds()) for one in sample.messages if one.envelope is None]
+        found = {dead.message.id for dead in self._dead_letters}
+        undecoded = [
+            (one, _ids_that_rule_out(one)) for one in sample.messages if one.envelope is None and one.id not in found
+        ]
         count = sum(not (message.known_tenant or ids.tenant_id) for message, ids in undecoded)
         if selection.tenants and count:
             of_any_tenant = suggest("dlq list --messages", selector=self.describe.selector, tenant=None)
@@ -231,11 +234,17 @@ def _less_what_matches(selection: Selection, unverified: UnverifiedIds | None, k
     """Return the criteria that remain for a rejected message, once those that its unverified IDs meet are removed."""
     if unverified is None:
         return selection
-    if unverified.event_id in selection.ids:
+    if not unverified.of_event.isdisjoint(selection.ids):
         selection = replace(selection, ids=())
     if known_tenant is None and unverified.tenant_id in selection.tenants:
         selection = replace(selection, tenants=())
     return selection
+
+
+def _ids_that_rule_out(message: DeadLetteredMessage) -> UnverifiedIds:
+    """Return the IDs that show a message not to be a match. Another format can have its real IDs in other fields."""
+    is_our_format = message.is_meant_as_envelope and not message.by_decoder
+    return message.unverified if message.unverified and is_our_format else UnverifiedIds()
 
 
 def _keys_that_repeat(message: DeadLetteredMessage) -> list[str]:

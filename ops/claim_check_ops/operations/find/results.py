@@ -96,8 +96,8 @@ class FoundEvent:
 
     @property
     def ids(self) -> set[str]:
-        unverified = self.unverified.event_id if self.unverified else None
-        return set(filter(None, (self.event_id, unverified, self.row_key, self.sqs_message_id, self.dlq_message_id)))
+        unverified = self.unverified.of_event if self.unverified else ()
+        return set(filter(None, (self.event_id, *unverified, self.row_key, self.sqs_message_id, self.dlq_message_id)))
 
     @property
     def shown_id(self) -> str | None:
@@ -167,7 +167,8 @@ class SearchResult:
     @property
     def tenants_in_conversation(self) -> list[str]:
         """The tenants of a conversation, if it has several. They may only happen to use the same correlation ID."""
-        tenants = sorted({event.tenant_id for event in self.events if event.tenant_id})
+        named = (event.tenant_id or (event.unverified or UnverifiedIds()).tenant_id for event in self.events)
+        tenants = sorted(set(filter(None, named)))
         return tenants if self.is_conversation and len(tenants) > 1 else []
 
     @property
