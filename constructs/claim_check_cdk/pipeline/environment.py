@@ -100,10 +100,11 @@ class Environment:
         """The variables that the ``from_stack`` methods read from the stack's output."""
         return self.of_producer("claim-check", None) | self.of_states()
 
-    def receiver(self, source: sqs.IQueue | Topic, foreign_buckets: list[s3.IBucket]) -> Receiver:
+    def receiver(self, owner: Construct, source: sqs.IQueue | Topic, foreign_buckets: list[s3.IBucket]) -> Receiver:
         """Describe the pipeline for the constructs that share its queue or topic."""
         return Receiver(
             resource=source,
+            owner=owner,
             path=self.resources.consumer.scope.node.path,
             consumer_name=self.consumer_name,
             event_types=self.resources.props.get("event_types"),

@@ -10,7 +10,7 @@ from constructs import Construct, IConstruct
 
 from claim_check.settings import ProducerSettings
 from claim_check_cdk.base.imported import is_imported
-from claim_check_cdk.base.records import AppRecord, Record
+from claim_check_cdk.base.records import AppRecord, Record, presence_test
 from claim_check_cdk.base.resource_records import ResourceRecord, recorded_about
 from claim_check_cdk.base.same_resource import is_same_resource
 from claim_check_cdk.base.validation import Mistake
@@ -23,6 +23,8 @@ from claim_check_cdk.stores.exclusive import Part, compare_lookups, report_if_sh
 class Receiver(ResourceRecord):
     """A pipeline that reads the queue, or subscribes to the topic, that is its ``resource``."""
 
+    owner: IConstruct
+    """The subscription, or else the pipeline. It receives nothing if the app removes this construct."""
     path: str
     consumer_name: str
     event_types: Collection[str] | None
@@ -100,7 +102,8 @@ def reserve_payloads_of(
 def subscriber_variables(topic: Topic, bucket: s3.IBucket) -> list[Mapping[str, str]]:
     """Return the variables of a topic's subscribers that may read ``bucket``. Call this only at synthesis."""
     receivers = recorded_about(topic, Receiver, lookups=True)
-    return [one.variables for one in receivers if _may_share(one.buckets[0], bucket)]
+    is_in_app = presence_test()
+    return [one.variables for one in receivers if is_in_app(one.owner) and _may_share(one.buckets[0], bucket)]
 
 
 def _may_share(first: s3.IBucket, second: s3.IBucket) -> bool:
