@@ -43,6 +43,10 @@ class FailedRows:
     def row(self, key: str) -> OutboxRow | None:
         return self._store.rows([key]).get(key)
 
+    def is_own(self, row: OutboxRow) -> bool:
+        """Return False for the row of another outbox that shares the table."""
+        return self._destinations is None or row.destination in self._destinations
+
     def delayed_rows(self) -> Iterator[OutboxRow]:
         now = self._runtime.now()
         return (row for row in self.rows("PENDING") if row.due_at > now)
@@ -91,6 +95,6 @@ class FailedRows:
             return "unknown state"
         if row is None or row.state not in states:
             return "not failed"
-        if self._destinations is not None and row.destination not in self._destinations:
+        if not self.is_own(row):
             return "of another outbox"
         return row

@@ -115,8 +115,7 @@ def retry(
     with exit_codes(failed=WRONG_USE):
         failed = _failed_rows(target)
         decided = outbox.retry(failed, keys or None)
-        lines = _decision_lines(failed, decided)
-    _show_decisions(decided, lines, as_json=as_json)
+    _show_decisions(failed, decided, as_json=as_json)
 
 
 @app.command()
@@ -142,8 +141,7 @@ def discard(
         if dry_run:
             _preview_discarding(failed, {key: failed.discardable(key) for key in keys}, as_json=as_json)
         else:
-            decided = outbox.discard(failed, keys)
-            _show_decisions(decided, _decision_lines(failed, decided), as_json=as_json)
+            _show_decisions(failed, outbox.discard(failed, keys), as_json=as_json)
 
 
 @app.command()
@@ -194,7 +192,8 @@ def _decision_lines(failed: FailedRows, decided: Mapping[str, Decided]) -> list[
     return lines or ["There are no failed messages."]
 
 
-def _show_decisions(decided: Mapping[str, Decided], lines: Sequence[str], *, as_json: bool) -> None:
+def _show_decisions(failed: FailedRows, decided: Mapping[str, Decided], *, as_json: bool) -> None:
+    lines = [] if as_json else _decision_lines(failed, decided)  # these read rows again
     terminal.show(lambda: {"rows": decided}, *lines, as_json=as_json)
     if not set(decided.values()) <= outbox.DONE:
         raise typer.Exit(terminal.FAILED)

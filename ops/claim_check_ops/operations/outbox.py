@@ -6,8 +6,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Self
 
+from botocore.exceptions import BotoCoreError, ClientError
+
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import shared
+from claim_check.errors import ClaimCheckError
 from claim_check.outbox import wiring
 from claim_check.outbox.failed import Decided, FailedRows
 from claim_check.outbox.rows import OutboxRow, unknown_state_of
@@ -38,9 +41,11 @@ _STATES: Final = {
 }
 
 
-def state_in_words(row: OutboxRow | None) -> str:
+def state_in_words(failed: FailedRows, row: OutboxRow | None) -> str:
     if row is None:
         return NO_ROW
+    if not failed.is_own(row):
+        return "it belongs to another outbox"
     if row.state == "SCHEDULED":
         return f"it is scheduled for {iso(row.due_at)}"
     return _STATES.get(row.state, "its state is unknown")
@@ -48,7 +53,12 @@ def state_in_words(row: OutboxRow | None) -> str:
 
 def in_words(failed: FailedRows, decided: Mapping[str, Decided]) -> dict[str, str]:
     """Return each row's outcome. A row that was in the wrong state is read again, to say which state that is."""
-    return {key: state_in_words(failed.row(key)) if what == "not failed" else what for key, what in decided.items()}
+    unchanged = [key for key, what in decided.items() if what == "not failed"]
+    try:
+        states = {key: state_in_words(failed, failed.row(key)) for key in unchanged}
+    except ClaimCheckError, ClientError, BotoCoreError:  # the other rows have changed, which must still be reported
+        states = dict.fromkeys(unchanged, "it has not failed, or doesn't exist (its row couldn't be read again)")
+    return {**decided, **states}
 
 
 def open_outbox(settings: RelaySettings) -> FailedRows:
