@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from claim_check.errors import InvalidEvent
 from claim_check.messages.event import Id, id_text, invalid_text, shown
-from claim_check.outbox.staging import Staged
+from claim_check.outbox.adding import Staged
 from claim_check.publish.sender import Published
 from claim_check.spec.object_keys import is_name
 from claim_check.uploads.grants import IDENTITY_PREFIX

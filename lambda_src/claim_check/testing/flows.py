@@ -57,6 +57,7 @@ class _Queued:
 
     @property
     def delivery(self) -> Delivery:
+        """The message that the outbox row holds, as its next receive would deliver it."""
         return Delivery(
             sqs_message_id=self.sqs_message_id,
             receipt_handle=self.sqs_message_id,

@@ -86,8 +86,8 @@ def generator(*_):
     "mistake, text",
     [
         (lambda: router.on(save), "Fix: write @router.on"),
-        (router.on, "needs event types"),
-        (lambda: router.on("Order Placed"), "needs event types"),
+        (router.on, "needs models, or event types"),
+        (lambda: router.on("Order Placed"), "needs models, or event types"),
         (lambda: router.on("OrderPlaced")(save), "OrderPlaced already has a handler"),
         (lambda: Router().on("OrderPlaced")(generator), "is a generator function"),
     ],
@@ -123,7 +123,7 @@ def test_an_enum_member_and_its_value_cannot_have_different_handlers(order):
 
 
 def test_an_enum_member_whose_value_is_no_event_type_is_rejected():
-    with pytest.raises(InvalidSetting, match="needs event types"):
+    with pytest.raises(InvalidSetting, match="needs models, or event types"):
         Router().on(Kind.SPACED)(save)
 
 

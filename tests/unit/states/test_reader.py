@@ -8,7 +8,7 @@ import pytest
 
 from claim_check import Event, EventState, EventStates, PermanentError, Producer, Unpublished
 from claim_check.errors import InvalidEvent, InvalidSetting, ReadRefused, Unavailable, UnsupportedVersion
-from claim_check.outbox.staging import Staged
+from claim_check.outbox import Staged
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.testing.faults import Crash
 from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, Fakes
