@@ -430,9 +430,9 @@ def make_fork(environment: Environment, folder: Path) -> Path:
     project = make_project(folder, FORK_APP)
     original = (environment.site_packages / "claim_check_cdk" / "queues" / "message_queue.py").read_text()
     changed = original.replace("class MessageQueue(", "class ShortQueue(").replace(
-        "= Duration.days(4)", "= Duration.days(1)"
+        "Duration.days(4 if", "Duration.days(1 if"
     )
-    assert changed.count("ShortQueue") == changed.count("Duration.days(1)") == 1
+    assert changed.count("ShortQueue") == changed.count("Duration.days(1 if") == 1
     (project / "my_queue.py").write_text(changed)
     return project
 
@@ -474,7 +474,7 @@ def test_the_library_works_when_its_source_is_copied_into_a_project_instead_of_i
     project = make_project(tmp_path / "project", PIPELINE_APP)
     for folder in (ROOT / "constructs" / "claim_check_cdk", ROOT / "lambda_src" / "claim_check"):
         shutil.copytree(folder, project / folder.name)
-    change(project / "claim_check_cdk/queues/message_queue.py", "= Duration.days(4)", "= Duration.days(1)")
+    change(project / "claim_check_cdk/queues/message_queue.py", "Duration.days(4 if", "Duration.days(1 if")
     (project / "claim_check" / "ours.py").touch()
 
     resources = environment.synthesize(project)["Resources"].values()
