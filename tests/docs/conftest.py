@@ -6,7 +6,10 @@ from types import ModuleType
 
 import pytest
 
+from tests.support.frozen_time import configure_freezegun
 from tests.support.pages import DOCS
+
+configure_freezegun()
 
 
 @pytest.fixture(scope="session")

@@ -2,7 +2,10 @@
 
 import pytest
 
+from tests.support.frozen_time import configure_freezegun
 from tests.support.harness import Fakes
+
+configure_freezegun()
 
 
 @pytest.fixture

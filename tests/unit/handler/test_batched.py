@@ -162,7 +162,7 @@ def test_a_batch_that_never_gets_quiet_goes_after_the_longest_wait_even_on_a_fro
         api.send(message.message_id)
         sent.set()
 
-    with freeze_time(ignore=["aws_cdk"]):  # or it would load every CDK module
+    with freeze_time():
         assert run_batch(handle, events(2), batch_size=2).attempts == 2
 
 

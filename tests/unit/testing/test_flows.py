@@ -67,7 +67,7 @@ def forward(outbox, to, message, tx):
 
 @pytest.fixture
 def clock():
-    with freeze_time("2026-07-06T12:00Z", ignore=["_pytest.timing"]) as frozen:  # or pytest times tests with it
+    with freeze_time("2026-07-06T12:00Z") as frozen:
         yield frozen
 
 
