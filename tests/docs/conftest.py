@@ -6,10 +6,8 @@ from types import ModuleType
 
 import pytest
 
-from tests.support.frozen_time import configure_freezegun
+from tests.support import frozen_time  # noqa: F401 - the examples import freezegun themselves
 from tests.support.pages import DOCS
-
-configure_freezegun()
 
 
 @pytest.fixture(scope="session")

@@ -10,7 +10,6 @@ from itertools import permutations
 from uuid import uuid4
 
 import pytest
-from freezegun import freeze_time
 from pydantic import BaseModel
 
 from claim_check import Conflict, Event, Producer, Router
@@ -18,6 +17,7 @@ from claim_check.dynamodb.client import from_dynamodb
 from claim_check.testing import InMemoryOutbox, run_batch
 from claim_check_ops.local import EmbeddedAws
 from tests.support.deployed import command_environment, deploy
+from tests.support.frozen_time import freeze_time
 from tests.support.pages import DOCS, EXAMPLES
 from tests.support.programs import needs
 from tests.support.projects import SHARED_BUILDS, synthesize_project

@@ -2,10 +2,7 @@
 
 import pytest
 
-from tests.support.frozen_time import configure_freezegun
 from tests.support.harness import Fakes
-
-configure_freezegun()
 
 
 @pytest.fixture

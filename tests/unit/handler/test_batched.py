@@ -12,7 +12,6 @@ from contextvars import ContextVar
 from unittest.mock import Mock
 
 import pytest
-from freezegun import freeze_time
 
 from claim_check import Event, InvalidSetting, PermanentError, RetryLater, Table, Unavailable, batched
 from claim_check.errors import BatchFailed
@@ -20,6 +19,7 @@ from claim_check.handler import batched as collector
 from claim_check.sharing.permits import current_permit
 from claim_check.testing import run, run_batch
 from claim_check.testing.faults import Crash
+from tests.support.frozen_time import freeze_time
 from tests.support.harness import Fakes
 from tests.support.worker_world import PATIENCE_SECONDS, make_worker, wait_for
 

@@ -9,7 +9,6 @@ from functools import partial
 import boto3
 import psycopg
 import pytest
-from freezegun import freeze_time
 from moto import mock_aws
 
 from claim_check import (
@@ -28,6 +27,7 @@ from claim_check.errors import CommitFailed
 from claim_check.handler import batched as collector
 from claim_check.testing import InMemoryOutbox, run
 from claim_check.testing.outbox_rows import OutboxRows
+from tests.support.frozen_time import freeze_time
 from tests.support.worker_world import PATIENCE_SECONDS
 
 ROWS = Table("rows", partition_key="pk")
