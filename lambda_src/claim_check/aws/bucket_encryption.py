@@ -7,18 +7,14 @@ library reads the bucket's configuration only after a write is denied, so other 
 Presigned uploads always include the headers, because only the client would see the denial.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of, credentials_outage, kind_of
-
-if TYPE_CHECKING:
-    from mypy_boto3_s3 import S3Client
+lazy from claim_check.stub_types import S3Client
 
 _CACHE_SECONDS: Final = 300
 _HEADERS: Final = {

@@ -3,11 +3,8 @@
 The constructs check ``retry_for`` at synthesis too.
 """
 
-from __future__ import annotations
-
 import json
 import math
-from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -18,9 +15,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check.spec.backoff import receives_for_retries, retention_for_retries
 from claim_check.spec.limits import SQS_MAX_RECEIVE_COUNT
 from claim_check.telemetry import Telemetry
-
-if TYPE_CHECKING:
-    from mypy_boto3_sqs import SQSClient
+lazy from claim_check.stub_types import SQSClient
 
 
 def read_limits(client: SQSClient, queue_url: str, telemetry: Telemetry, *, to_check: str) -> QueueLimits | None:

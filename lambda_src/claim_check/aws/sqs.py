@@ -1,13 +1,11 @@
 """Sends, receives, and deletes SQS messages, and changes their visibility."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from itertools import batched
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -19,9 +17,7 @@ from claim_check.errors import PublishError, ReceiveRefused, Unavailable
 from claim_check.messages.delivery import Delivery, OutgoingMessage, SendResult, VisibilityChange, from_api, queue_name
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.spec.wire_format import ATTRIBUTE_TRACEPARENT
-
-if TYPE_CHECKING:
-    from mypy_boto3_sqs import SQSClient
+lazy from claim_check.stub_types import SQSClient
 
 
 class SqsQueue:

@@ -7,7 +7,7 @@ every payload, and a handler that created its own client would get that access t
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar, copy_context
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import botocore
 from botocore.credentials import Credentials, DeferredRefreshableCredentials
@@ -21,10 +21,7 @@ from claim_check.errors import AccessDenied, Unavailable
 from claim_check.private_apis.botocore_fixes import refresh_per_process
 lazy from claim_check.payloads.ranges import ReadAhead
 lazy from claim_check.settings import DropLocation, ForeignMessages
-
-if TYPE_CHECKING:
-    from mypy_boto3_sts import STSClient
-
+lazy from claim_check.stub_types import STSClient
 
 _CACHED_TENANTS: Final = 10_000
 """How many tenants' credentials a process caches. Each entry takes about 4 KB."""

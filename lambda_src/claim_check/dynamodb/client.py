@@ -1,7 +1,5 @@
 """DynamoDB reads and conditional writes that use plain Python values and raise this library's errors."""
 
-from __future__ import annotations
-
 import re
 import threading
 import time
@@ -12,7 +10,7 @@ from dataclasses import dataclass
 from decimal import Context, Decimal
 from functools import partial
 from itertools import batched
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
 lazy from boto3.dynamodb.types import TypeDeserializer, TypeSerializer
@@ -24,10 +22,7 @@ from claim_check.errors import ClaimCheckError, CommitFailed, ReadRefused, Unava
 from claim_check.per_process import PerProcess
 from claim_check.spec.tables import plain
 lazy from claim_check.dynamodb.rejected_writes import explain_rejection
-
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
-
+lazy from claim_check.stub_types import DynamoDBClient
 
 BATCH_KEYS: Final = 100
 """The maximum number of keys in one ``BatchGetItem`` request."""

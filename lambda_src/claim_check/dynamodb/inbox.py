@@ -7,14 +7,12 @@ them. When the handler wrote nothing, the put is sent on its own.
 See docs/internals/protocol.md#at-the-commit.
 """
 
-from __future__ import annotations
-
 import heapq
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.dynamodb.client import (
     ConditionFailed,
@@ -41,10 +39,7 @@ from claim_check.spec import tables
 from claim_check.spec.stored_formats import FORMER_INBOX_STATES, current_inbox_item, stored_names
 from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY, InboxState, plain
 lazy from claim_check.spec.state_settings import STATE_ATTRIBUTES
-
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
-
+lazy from claim_check.stub_types import DynamoDBClient
 
 _IS_DEAD_LETTERED, _DEAD_LETTERED = tables.state_condition(":deadLettered", "DEAD_LETTERED", FORMER_INBOX_STATES)
 _IS_DEAD_LETTERING, _DEAD_LETTERING = tables.state_condition(":deadLettering", "DEAD_LETTERING", FORMER_INBOX_STATES)

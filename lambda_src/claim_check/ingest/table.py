@@ -11,13 +11,11 @@ A secondary index with a single partition could provide the same order. The ledg
 would double every write, and cap writes at 1,000 per second.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from claim_check.dynamodb.client import ConditionFailed, DynamoDbItems, get_item, query, transact, write
 from claim_check.dynamodb.transaction import Transaction
@@ -30,10 +28,7 @@ from claim_check.runtime import Deadline
 from claim_check.spec import tables
 from claim_check.spec.stored_formats import former_failure_count
 from claim_check.spec.tables import LEDGER_ONLY, PARTITION_KEY, SORT_KEY, TTL
-
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
-
+lazy from claim_check.stub_types import DynamoDBClient
 
 _PAGE_ROWS: Final = 500
 """How many rows from each partition are held in memory at once."""

@@ -1,13 +1,11 @@
 """The outbox in DynamoDB. Every state transition is a single conditional request."""
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.dynamodb.client import (
     ConditionFailed,
@@ -26,9 +24,7 @@ from claim_check.outbox.leases import ItemLeases
 from claim_check.outbox.rows import OutboxRow, Run
 from claim_check.spec import tables
 from claim_check.spec.tables import OPEN_INDEX, PARTITION_KEY, OutboxState, is_outbox_row
-
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
+lazy from claim_check.stub_types import DynamoDBClient
 
 _FREE: Final = "(attribute_not_exists(#owner) OR #owner = :owner OR leaseUntil <= :now)"
 _LEASE: Final = "SET #owner = :owner, leaseUntil = :until"

@@ -3,20 +3,15 @@
 Seeking allows a failed upload request to be retried.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import tempfile
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Buffer, Callable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from claim_check.errors import EventTooLarge, PublishError
-
-if TYPE_CHECKING:
-    from _typeshed import WriteableBuffer
 
 CHUNK_BYTES: Final = 256 * 1024
 
@@ -151,7 +146,7 @@ class Section(io.RawIOBase):
         if self._file.was_moved():
             raise moved_error()
 
-    def readinto(self, buffer: WriteableBuffer, /) -> int:
+    def readinto(self, buffer: Buffer, /) -> int:
         view = memoryview(buffer).cast("B")
         piece = self.read(len(view))
         view[: len(piece)] = piece

@@ -1,13 +1,11 @@
 """Presents a payload as a binary file that's verified against its claim as it's read."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Buffer, Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Self, overload
+from typing import Any, Final, Self, overload
 lazy import logging
 
 from claim_check.errors import InvalidSetting
@@ -20,10 +18,6 @@ from claim_check.spec.limits import KIB
 lazy from claim_check.payloads.file_format import FileFormat
 lazy from claim_check.rows.reader import Rows
 lazy from claim_check.rows.text_file import TextFile
-
-if TYPE_CHECKING:
-    from _typeshed import WriteableBuffer
-
 
 _BUFFER_BYTES: Final = 128 * KIB
 
@@ -213,7 +207,7 @@ class _Cursor(io.RawIOBase):
         self._position = origins[whence] + offset
         return self._position
 
-    def readinto(self, buffer: WriteableBuffer, /) -> int:
+    def readinto(self, buffer: Buffer, /) -> int:
         view = memoryview(buffer).cast("B")
         if not view:
             return 0

@@ -1,16 +1,12 @@
 """Stores a reconciliation's checkpoint in DynamoDB."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from claim_check.dynamodb.client import update
 from claim_check.errors import ReadRefused
 from claim_check.spec.stored_formats import checkpoint_text
-
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
+lazy from claim_check.stub_types import DynamoDBClient
 
 
 class DynamoDbCheckpoint:

@@ -1,17 +1,13 @@
 """Lists the rows of one of the library's tables, a page at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import chain, repeat
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.errors import ReadRefused
 from claim_check.sql.database import Database
 from claim_check.sql.row_values import columns, to_time
-
-if TYPE_CHECKING:
-    from _typeshed import DataclassInstance
+lazy from claim_check.stub_types import DataclassInstance
 
 _PAGE_ROWS: Final = 1000
 """The number of rows that a paginated query fetches at a time."""

@@ -1,16 +1,13 @@
 """Converts between the library's row classes and the column values of their tables."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import fields
 from datetime import UTC, datetime
 from functools import cache
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, get_type_hints
+from typing import Any, get_type_hints
 
-if TYPE_CHECKING:
-    from _typeshed import DataclassInstance
+lazy from claim_check.stub_types import DataclassInstance
 
 
 @cache

@@ -1,11 +1,9 @@
 """Stores an `InMemoryOutbox`'s rows in memory, in place of a DynamoDB table."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import TableWrite
@@ -17,9 +15,7 @@ from claim_check.spec.tables import PARTITION_KEY
 from claim_check.testing.committed_items import CommittedItems, WatchedReads, continues
 from claim_check.testing.inbox import UnitOfRun, is_event
 from claim_check.testing.results import OUTBOX_TABLE
-
-if TYPE_CHECKING:
-    from claim_check.testing.tables import TablesOfClient
+lazy from claim_check.testing.tables import TablesOfClient
 
 
 class OutboxRows(OutboxItems):

@@ -1,20 +1,15 @@
 """Chooses where a test commits: in memory, through a DynamoDB client, or in a PostgreSQL database."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from typing import TYPE_CHECKING
 
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import InvalidSetting
 from claim_check.inbox import InboxTable
 from claim_check.testing.committed_items import CommittedItems
 from claim_check.testing.inbox import InMemoryInbox
+lazy from claim_check.stub_types import DynamoDBClient
 lazy from claim_check.testing.tables import TablesOfClient
-
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
 
 
 def tables_of(dynamodb: DynamoDBClient | None) -> TablesOfClient | None:

@@ -1,15 +1,11 @@
 """Enforces the upload API's hourly quota for each tenant, with counters in the pipeline's inbox table."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.dynamodb.client import update
 from claim_check.spec.tables import PARTITION_KEY, upload_quota_key
-
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
+lazy from claim_check.stub_types import DynamoDBClient
 
 HOUR_SECONDS: Final = 3600
 

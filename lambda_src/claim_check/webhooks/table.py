@@ -1,10 +1,8 @@
 """Stores webhook endpoints and their delivery histories in DynamoDB."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from botocore.exceptions import ClientError
 
@@ -14,9 +12,7 @@ from claim_check.spec import tables
 from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, TTL
 from claim_check.webhooks.endpoints import FAILURES, Endpoint, HistoryEntry
 from claim_check.webhooks.https import TIMEOUT
-
-if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
+lazy from claim_check.stub_types import DynamoDBClient
 
 _REMOVED: Final = "removed#"
 """The partition key prefix of a removed endpoint's tombstone. No tenant ID can start with it."""
