@@ -14,7 +14,6 @@ from claim_check import inbox_stores
 from claim_check.errors import Unavailable
 from claim_check.outbox.failed import FailedRows
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.reconciliation import PayloadReconciliation
 from claim_check.settings import (
     ConsumerSettings,
@@ -46,6 +45,7 @@ from tests.support.fakes.stacks import FakeStacks
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, documents
 from tests.support.outbox_world import OutboxWorld, relay_settings
+from tests.support.producers import make_producer
 from tests.support.reconciliation_world import ReconciliationFakes
 from tests.support.replacements import CORRECTED, ReplacementWorld
 from tests.support.webhook_world import Deliveries
@@ -196,7 +196,7 @@ def sending(cli):
     os.environ |= ProducerSettings.to_environment(before_send_seconds=60)
     runtime = world.clock.runtime(telemetry=world.telemetry)
     writer = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=60, runtime=runtime)
-    producer = Producer(writer, world.queue, queue_url=world.queue_url, runtime=runtime, parallel=1)
+    producer = make_producer(writer, world.queue, queue_url=world.queue_url, runtime=runtime, parallel=1)
 
     def row_once_processed(key):
         world.work()

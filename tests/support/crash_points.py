@@ -30,6 +30,7 @@ from claim_check.testing.inbox import InMemoryInbox
 from tests.support.effort import boundaries_of
 from tests.support.handler_errors import Unreadable
 from tests.support.harness import BUCKET, DOCUMENTS, EVENT_TYPE, TENANT, Fakes, Sent, documents
+from tests.support.producers import make_producer
 
 UNLIMITED = 1_000_000
 MAX_ATTEMPTS = 4
@@ -340,7 +341,7 @@ def producer(world: Fakes) -> Producer:
         part_bytes=len(LARGE) // 3 + 1,
         parallel_parts=1,
     )
-    return Producer(
+    return make_producer(
         store,
         world.queue,
         queue_url=world.queue_url,

@@ -9,6 +9,7 @@ from tests.support.harness import (
     BUCKET,
     Fakes,
 )
+from tests.support.producers import make_producer
 
 QUEUE_SECONDS = 1080
 """The visibility timeout for a function with a three-minute timeout: 6 x 180 s."""
@@ -18,7 +19,7 @@ def producer(world: Fakes, **options: Any) -> Producer:
     """Create a producer, as a cold start would."""
     store = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=3600, runtime=world.clock.runtime())
     numbers = itertools.count()
-    return Producer(
+    return make_producer(
         store,
         world.queue,
         queue_url=world.queue_url,

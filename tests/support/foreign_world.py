@@ -17,6 +17,7 @@ from claim_check.settings import ForeignMessages, WireFormat
 from claim_check.spec import tables
 from claim_check.spec.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
 from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, Fakes, documents
+from tests.support.producers import make_producer
 
 FOREIGN_BUCKET = "old-clients"
 FOREIGN = ForeignMessages(
@@ -72,7 +73,7 @@ class ForeignWorld(Fakes):
     def producer(self, wire_format: WireFormat = "extended-client", **options: Any) -> Producer:
         """Create a producer that writes the Extended Clients' format."""
         store = PayloadWriter(self.objects, bucket=BUCKET, before_send_seconds=3600.0, runtime=self.clock.runtime())
-        return Producer(
+        return make_producer(
             store,
             self.queue,
             queue_url=self.queue_url,

@@ -12,8 +12,8 @@ from claim_check.outbox.relay import PARALLEL, Relay
 from claim_check.outbox.sweep import Sweep
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.parallel import ParallelCalls
-from claim_check.publish.producer import Producer
 from tests.support.outbox_world import BEFORE_SEND_SECONDS, BUCKET, REMAINING_SECONDS, event_of, relay_settings
+from tests.support.producers import make_producer
 
 TIMEOUT = 20
 CALL_SECONDS = 0.02
@@ -41,7 +41,9 @@ class Traffic:
         runtime = world.runtime()
         urls = {name: f"https://sqs/0/{name}{'.fifo' if world.fifo else ''}" for name in destinations}
         writer = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=BEFORE_SEND_SECONDS, runtime=runtime)
-        producers = {name: Producer(writer, world.queue, queue_url=url, runtime=runtime) for name, url in urls.items()}
+        producers = {
+            name: make_producer(writer, world.queue, queue_url=url, runtime=runtime) for name, url in urls.items()
+        }
         self._outbox = Outbox(producers, world.table, runtime=runtime)
         self.relay = Relay(world.table, self, relay_settings(urls), runtime=runtime, parallel=parallel)
         monkeypatch.setattr(ParallelCalls, "map", self._concurrently)

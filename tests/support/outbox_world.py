@@ -18,7 +18,6 @@ from claim_check.outbox.relay import Relay
 from claim_check.outbox.rows import OutboxRow
 from claim_check.outbox.sweep import StreamRelay, Sweep, Swept
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.runtime import Runtime
 from claim_check.settings import Destination, OnPoison, ProducerSettings, RelaySettings
 from claim_check.spec import object_keys, tables
@@ -28,6 +27,7 @@ from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
 from tests.support.fakes.outbox_table import OUTBOX, FakeOutboxTable
 from tests.support.fakes.telemetry import RecordedTelemetry
+from tests.support.producers import make_producer
 
 BUCKET = "payloads-bucket"
 DESTINATION = "invoices"
@@ -82,7 +82,7 @@ class OutboxWorld:
         )
         urls = {DESTINATION: self.queue_url}
         producers = {
-            name: Producer(
+            name: make_producer(
                 store,
                 self.queue,
                 queue_url=urls.get(name, self.other_url),

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.publish.sender import Published, Unpublished
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
@@ -11,6 +10,7 @@ from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
 from claim_check_ops.operations.send import File, Sent, send_files
 from tests.support.fakes.telemetry import RecordedTelemetry
+from tests.support.producers import make_producer
 
 STANDARD = "https://sqs/0/documents"
 FIFO = "https://sqs/0/documents.fifo"
@@ -25,7 +25,7 @@ class SenderOnFakes:
             self.objects, bucket=BUCKET, before_send_seconds=3600, runtime=clock.runtime(), parallel_parts=1
         )
         self.url = queue_url
-        self.producer = Producer(
+        self.producer = make_producer(
             store,
             self.queue,
             queue_url=queue_url,

@@ -14,6 +14,7 @@ from claim_check.uploads.api import CONFIRM_ROUTE, GRANT_ROUTE, UploadApi
 from claim_check.uploads.grants import Grant, Uploads
 from tests.support.fakes.upload_store import FakeUploadStore
 from tests.support.harness import BUCKET, EVENT_TYPE, TENANT, Fakes
+from tests.support.producers import make_producer
 
 CONTENT = b"%PDF-1.7 of some length"
 MAX_PAYLOAD = 6 * GIB
@@ -41,7 +42,7 @@ class UploadWorld:
         """Create a producer, as a cold start would."""
         world = self.world
         store = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=86_400, runtime=world.clock.runtime())
-        return Producer(
+        return make_producer(
             store,
             world.queue,
             queue_url=world.queue_url,

@@ -8,12 +8,12 @@ import pytest
 
 from claim_check.consume.batch import Consumer
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.spec.limits import WEBHOOK_DELAYS
 from claim_check.webhooks import Webhooks, signature, signing_secrets
 from claim_check.webhooks.https import Answer
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import BUCKET, Fakes
+from tests.support.producers import make_producer
 
 ATTEMPTS = 1 + len(WEBHOOK_DELAYS)
 
@@ -29,8 +29,8 @@ class Deliveries:
         self.slow = False
         runtime = self.world.clock.runtime(telemetry=self.world.telemetry)
         writer = PayloadWriter(self.world.objects, bucket=BUCKET, before_send_seconds=3600, runtime=runtime)
-        producer = Producer(
-            writer, self.world.queue, queue_url=self.world.queue_url, runtime=runtime, inline_limit=2**18
+        producer = make_producer(
+            writer, self.world.queue, queue_url=self.world.queue_url, runtime=runtime, inline_limit_bytes=2**18
         )
         self.handler = Webhooks(
             endpoints=endpoints,

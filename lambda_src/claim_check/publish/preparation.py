@@ -24,9 +24,9 @@ from claim_check.publish.kept_ids import take_kept_id
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.reused_files import file_has_changed, require_own_content
 from claim_check.runtime import Runtime, published_to
-from claim_check.settings import InlineMode, WireFormat
+from claim_check.settings import ProducerSettings
 from claim_check.spec import object_keys
-from claim_check.spec.limits import KIB, SQS_MAX_ATTRIBUTES
+from claim_check.spec.limits import DEFAULT_RESERVE_BYTES, KIB, S3_MAX_OBJECT_BYTES, SQS_MAX_ATTRIBUTES
 from claim_check.spec.wire_format import (
     ATTRIBUTE_EVENT_TYPE,
     ATTRIBUTE_TENANT_ID,
@@ -79,25 +79,17 @@ class Draft:
     on_progress: OnProgress | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Preparation:
-    """Builds one producer's messages. Its attributes are the `Producer` settings of the same names."""
+    """Builds one producer's messages."""
 
-    store: PayloadWriter
-    queue_url: str
-    runtime: Runtime
-    inline: InlineMode
-    inline_limit: int
-    max_message_bytes: int
-    reserve_bytes: int
-    max_payload_bytes: int
-    fair_queues: bool
-    wire_format: WireFormat
-    tenant_groups: bool = True
-
-    @property
-    def fifo(self) -> bool:
-        return is_fifo(self.queue_url)
+    def __init__(self, settings: ProducerSettings, writer: PayloadWriter, runtime: Runtime) -> None:
+        self.queue_url = settings.queue_url
+        self.fifo = is_fifo(settings.queue_url)
+        self.max_payload_bytes = min(settings.max_payload_bytes, S3_MAX_OBJECT_BYTES)
+        self._inline_limit = min(settings.inline_limit_bytes, settings.max_message_bytes)
+        self._settings = settings
+        self._writer = writer
+        self._runtime = runtime
 
     def prepare(self, draft: Draft, may_upload: Callable[[], bool] | None = None) -> Prepared:
         """Store an event's payload and build its message. Raises the same errors as `claim_check.Producer.prepare`."""
@@ -130,7 +122,7 @@ class Preparation:
                 fix="use domain_ref, which rules can match, too",
             )
         published_to.get(set()).add(self.queue_url)
-        message_id = event.message_id or take_kept_id(event, self.queue_url) or self.runtime.new_id()
+        message_id = event.message_id or take_kept_id(event, self.queue_url) or self._runtime.new_id()
         key = event.idempotency_key or message_id
         return Draft(
             index=index,
@@ -138,7 +130,7 @@ class Preparation:
             payload=event.payload if payload is None else payload,
             message_id=message_id,
             idempotency_key=key,
-            published_at=datetime.fromtimestamp(self.runtime.now(), UTC),
+            published_at=datetime.fromtimestamp(self._runtime.now(), UTC),
             group_id=self._message_group(event),
             trace_header=trace_header if trace_header and _TRACE_HEADER.fullmatch(trace_header) else None,
             trace_context={} if ATTRIBUTE_TRACEPARENT in event.attributes else trace_context(),
@@ -147,8 +139,8 @@ class Preparation:
 
     def _message_group(self, event: Event) -> str | None:
         if not event.group_id:
-            return event.tenant_id if self.fair_queues else None
-        if not self.tenant_groups:
+            return event.tenant_id if self._settings.fair_queues else None
+        if not self._settings.tenant_groups:
             return event.group_id
         return object_keys.message_group(event.tenant_id, event.group_id)
 
@@ -174,7 +166,7 @@ class Preparation:
             with payload_source.opened(
                 draft.payload,
                 max_bytes=self.max_payload_bytes,
-                part_size=self.store.part_size,
+                part_size=self._writer.part_size,
                 on_progress=draft.on_progress,
             ) as source:
                 if not _is_as_yielded(draft.payload, source):  # otherwise it was checked when it was yielded
@@ -193,28 +185,28 @@ class Preparation:
         The change isn't an error, because a program may create the event first and write the file afterward.
         """
         if file_has_changed(event):
-            self.runtime.telemetry.log("warning", _CHANGED_FILE, messageId=event.message_id)
+            self._runtime.telemetry.log("warning", _CHANGED_FILE, messageId=event.message_id)
 
     def _prepare_inline(self, draft: Draft, source: PayloadSource) -> Prepared | None:
-        if draft.event.sensitive or self.inline == "never":
+        if draft.event.sensitive or self._settings.inline == "never":
             return None
         is_json = has_encoded_json(draft.event)
-        text = payload_source.json_text(source, draft.event.content_type, self.inline_limit, is_json=is_json)
+        text = payload_source.json_text(source, draft.event.content_type, self._inline_limit, is_json=is_json)
         if text is None:
             return None
-        if self.wire_format != "claim-check" and not extended_client.fits_inline(text):
+        if self._settings.wire_format != "claim-check" and not extended_client.fits_inline(text):
             return None
         prepared = self.message(draft, Inline(content_type=draft.event.content_type, body=text))
-        return prepared if self.size(prepared) <= self.inline_limit else None
+        return prepared if self.size(prepared) <= self._inline_limit else None
 
     def _prepare_claim(self, draft: Draft, source: PayloadSource) -> Prepared:
         self.check_size(self.message(draft, self._expected_claim(draft, source.content_length)), CLAIM_SLACK_BYTES)
-        if self.wire_format != "claim-check":
+        if self._settings.wire_format != "claim-check":
             _require_utf8(source)
             source = replace(source, compressible=False)
-        self.runtime.telemetry.log("debug", "storing the payload", messageId=draft.message_id)
+        self._runtime.telemetry.log("debug", "storing the payload", messageId=draft.message_id)
         with span("put_payload"), credential_errors_as(PublishError):
-            claim = self.store.put(
+            claim = self._writer.put(
                 source,
                 tenant_id=draft.event.tenant_id,
                 event_type=draft.event.event_type,
@@ -222,7 +214,7 @@ class Preparation:
                 message_id=draft.message_id,
                 content_type=draft.event.content_type,
             )
-        self.runtime.telemetry.log("debug", "payload stored", messageId=draft.message_id)
+        self._runtime.telemetry.log("debug", "payload stored", messageId=draft.message_id)
         return self.message(draft, claim)
 
     def message(self, draft: Draft, payload: Inline | Claim) -> Prepared:
@@ -240,10 +232,12 @@ class Preparation:
             payload=payload,
         )
         marks: dict[str, MessageAttribute] = {}
-        if self.wire_format == "claim-check":
+        if self._settings.wire_format == "claim-check":
             body = encode(envelope)
         else:
-            body, marks = extended_client.encode(envelope, legacy=self.wire_format == "extended-client-legacy")
+            body, marks = extended_client.encode(
+                envelope, legacy=self._settings.wire_format == "extended-client-legacy"
+            )
         texts = {ATTRIBUTE_EVENT_TYPE: event.event_type, ATTRIBUTE_TENANT_ID: event.tenant_id, **event.attributes}
         room = SQS_MAX_ATTRIBUTES - 1 - len(texts) - len(marks)  # one is reserved for a dead-letter reason
         texts.update(list(draft.trace_context.items())[:room])
@@ -258,15 +252,15 @@ class Preparation:
 
     def size(self, prepared: Prepared) -> int:
         """Return a message's size in bytes, including the space reserved for a tracer's attributes."""
-        return prepared.size + self.reserve_bytes
+        return prepared.size + DEFAULT_RESERVE_BYTES
 
     def check_size(self, prepared: Prepared, slack: int = 0) -> None:
         size = self.size(prepared) + slack
-        if size > self.max_message_bytes:
+        if size > self._settings.max_message_bytes:
             raise InvalidEvent(
                 "attributes, domain_ref",
                 f"the message without its payload has {size} bytes, including reserved space",
-                limit=f"up to {self.max_message_bytes} bytes",
+                limit=f"up to {self._settings.max_message_bytes} bytes",
                 fix="move attributes and domain_ref into the payload",
             )
 
@@ -279,7 +273,7 @@ class Preparation:
             sha256=sha256,
         )
         return Claim(
-            bucket=self.store.bucket,
+            bucket=self._writer.bucket,
             key=key,
             content_type=draft.event.content_type,
             content_length=content_length,

@@ -39,7 +39,7 @@ def producer(
     clients = clients or shared()
     flushes = runtime is None
     runtime = runtime or Runtime(telemetry=GatheredMetrics(default_runtime(settings, "producer").telemetry))
-    store = PayloadWriter(
+    writer = PayloadWriter(
         S3ObjectStore(clients.s3),
         bucket=settings.bucket,
         before_send_seconds=settings.before_send_seconds,
@@ -48,19 +48,7 @@ def producer(
         compression=settings.compression,
     )
     return Producer(
-        store,
-        sender(clients, settings.queue_url),
-        queue_url=settings.queue_url,
-        runtime=runtime,
-        inline=settings.inline,
-        inline_limit=settings.inline_limit_bytes,
-        max_message_bytes=settings.max_message_bytes,
-        max_payload_bytes=settings.max_payload_bytes,
-        fair_queues=settings.fair_queues,
-        tenant_groups=settings.tenant_groups,
-        wire_format=settings.wire_format,
-        retry=retry,
-        flushes=flushes,
+        settings, writer, sender(clients, settings.queue_url), runtime=runtime, retry=retry, flushes=flushes
     )
 
 

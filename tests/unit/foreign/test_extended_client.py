@@ -38,7 +38,7 @@ from claim_check.messages.payload_kinds import Claim, Inline, UnverifiedClaim, U
 from claim_check.metrics import Metric
 from claim_check.settings import ConsumerSettings, ForeignMessages, ProducerSettings, WireFormat
 from claim_check.spec import object_keys
-from claim_check.spec.limits import USER_ATTRIBUTES_MAX
+from claim_check.spec.limits import DEFAULT_RESERVE_BYTES, USER_ATTRIBUTES_MAX
 from claim_check.spec.wire_format import (
     ATTRIBUTE_CLAIM_CHECK,
     ATTRIBUTE_DEAD_LETTERED,
@@ -627,7 +627,7 @@ def test_message_attributes_count_toward_the_inline_limit(world: ForeignWorld) -
     """A payload travels inline exactly as long as the whole message fits, header included."""
     for limit in range(300, 560, 5):
         one = event(b'"' + b"x" * 100 + b'"', "application/json", message_id=f"e-{limit}")
-        published = world.producer(inline_limit=limit, reserve_bytes=0).publish(one)
+        published = world.producer(inline_limit_bytes=limit + DEFAULT_RESERVE_BYTES).publish(one)
         message = world.queued()[-1].message
         assert isinstance(published.payload, Claim) or message.size <= limit
     kinds = {json.loads(one.message.body).__class__ for one in world.queued()}

@@ -68,7 +68,7 @@ def test_rows_are_sent_in_batches_of_ten(world: OutboxWorld) -> None:
 
 def test_a_batch_stays_within_the_sqs_size_limit(world: OutboxWorld) -> None:
     big = json.dumps("x" * 200_000).encode()
-    outbox = world.outbox(inline_limit=OUTBOX_MAX_INLINE_BYTES)
+    outbox = world.outbox(inline_limit_bytes=OUTBOX_MAX_INLINE_BYTES)
     for number in range(8):
         world.stage(f"o-{number}", outbox=outbox, content=big)
     world.deliver()

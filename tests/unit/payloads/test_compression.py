@@ -36,7 +36,6 @@ from claim_check.messages.envelope_codec import decode, encode
 from claim_check.payloads import Claim, PayloadStore, compression
 from claim_check.payloads.source import opened
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.settings import ForeignMessages
 from claim_check.spec.limits import MIB
 from claim_check.testing import InMemoryObjects
@@ -44,6 +43,7 @@ from tests.support.compressors import compressing_with_zlib
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import BUCKET, EVENT_TYPE, TENANT, Fakes
 from tests.support.pages import DOCS
+from tests.support.producers import make_producer
 from tests.support.upload_world import UploadWorld, declaration
 from tests.support.webhook_world import Deliveries
 
@@ -63,7 +63,7 @@ def producer_of(world, setting="gzip", *, wire_format="claim-check", **options):
     writer = PayloadWriter(
         world.objects, bucket=BUCKET, before_send_seconds=3600, runtime=runtime, compression=setting, **options
     )
-    return Producer(
+    return make_producer(
         writer, world.queue, queue_url=world.queue_url, runtime=runtime, inline="never", wire_format=wire_format
     )
 

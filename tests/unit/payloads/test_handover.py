@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import IncompleteReadError
 
-from claim_check import ClaimCheckError, Event, InvalidEvent, PayloadStore, Producer, Published, PublishError
+from claim_check import ClaimCheckError, Event, InvalidEvent, PayloadStore, Published, PublishError
 from claim_check.payloads import handover, streams
 from claim_check.payloads.source import CHUNK_BYTES
 from claim_check.payloads.writer import PayloadWriter
@@ -25,6 +25,7 @@ from claim_check.testing.world import Simulation
 from tests.support.batches import results_of
 from tests.support.effort import effort
 from tests.support.payload_sources import Sources
+from tests.support.producers import make_producer
 
 pytestmark = pytest.mark.partly_slow(keep_every=11)
 
@@ -60,7 +61,7 @@ def new_producer():
     world = Simulation()
     objects = InMemoryObjects(world.clock)
     writer = PayloadWriter(objects, bucket="bucket", before_send_seconds=3600, multipart_threshold=CHUNK_BYTES)
-    return Producer(writer, world.queues, queue_url=world.queue_url, inline_limit=8000), objects
+    return make_producer(writer, world.queues, queue_url=world.queue_url, inline_limit_bytes=8000), objects
 
 
 def outcome_of(result, objects):

@@ -13,6 +13,7 @@ from claim_check.foreign.extended_client import POINTER_CLASS
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.testing import InMemoryObjects
+from tests.support.producers import make_producer
 
 BUCKET = "reports"
 SMALL = b'{"total": 12}'
@@ -31,7 +32,7 @@ def payloads(objects):
 
 def sent(objects, content, *, bucket=BUCKET, compression=None, wire_format="claim-check"):
     writer = PayloadWriter(objects, bucket=bucket, before_send_seconds=3600, compression=compression)
-    producer = Producer(writer, None, queue_url="https://queue.example/1/reports", wire_format=wire_format)
+    producer = make_producer(writer, None, queue_url="https://queue.example/1/reports", wire_format=wire_format)
     event = Event("Report", tenant_id="acme", message_id="july", payload=content, content_type="application/json")
     return producer.prepare(event).message
 

@@ -17,13 +17,15 @@ PROGRAM = """
 import atexit, threading
 from claim_check import Event, Producer
 from claim_check.payloads.writer import PayloadWriter
+from claim_check.settings import ProducerSettings
 from claim_check.testing import InMemoryObjects
 from claim_check.testing.world import Simulation
 
 world = Simulation()
 objects = InMemoryObjects(world.clock)
 writer = PayloadWriter(objects, bucket="bucket", before_send_seconds=60, multipart_threshold=99, part_bytes=5 * 2**20)
-producer = Producer(writer, world.queues, queue_url=world.queue_url)
+settings = ProducerSettings(bucket="bucket", queue_url=world.queue_url, before_send_seconds=60)
+producer = Producer(settings, writer, world.queues)
 
 def publish():
     events = [Event("Filed", tenant_id="t", payload=b"x" * size) for size in [*range(10), 6_000_000]]

@@ -17,7 +17,7 @@ from types import SimpleNamespace
 import pytest
 import urllib3
 
-from claim_check import Event, InvalidEvent, Producer, Published, PublishError, Table
+from claim_check import Event, InvalidEvent, Published, PublishError, Table
 from claim_check.payloads import watched_files
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.spec.limits import MIB
@@ -27,6 +27,7 @@ from claim_check.testing.world import Simulation
 from tests.support.batches import results_of
 from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.payload_sources import Sources
+from tests.support.producers import make_producer
 
 
 @pytest.fixture
@@ -43,7 +44,9 @@ def telemetry():
 def producer(objects, telemetry):
     world = Simulation()
     writer = PayloadWriter(objects, bucket="bucket", before_send_seconds=3600)
-    return Producer(writer, world.queues, queue_url=world.queue_url, runtime=world.clock.runtime(telemetry=telemetry))
+    return make_producer(
+        writer, world.queues, queue_url=world.queue_url, runtime=world.clock.runtime(telemetry=telemetry)
+    )
 
 
 @pytest.fixture

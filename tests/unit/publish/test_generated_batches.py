@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from claim_check import Event, InvalidEvent, Overtaken, Producer, Published, PublishError, Unpublished
+from claim_check import Event, InvalidEvent, Overtaken, Published, PublishError, Unpublished
 from claim_check.messages.delivery import SendResult
 from claim_check.messages.envelope_codec import decode
 from claim_check.payloads.writer import PayloadWriter
@@ -17,6 +17,7 @@ from claim_check.spec.limits import KIB, MIB
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.world import Simulation, producer_of
 from tests.support.batches import results_of
+from tests.support.producers import make_producer
 
 
 class ForgetfulObjects(InMemoryObjects):
@@ -61,7 +62,7 @@ def test_memory_does_not_grow_with_the_batch(monkeypatch, case, wrap):
 def test_the_results_of_a_generator_do_not_keep_its_inline_payloads(monkeypatch):
     monkeypatch.setattr(windows, "WINDOW_BYTES", MIB)
     queue = SimpleNamespace(send_batch=lambda _, messages: [SendResult(sqs_message_id="m")] * len(messages))
-    producer = Producer(PayloadWriter(InMemoryObjects(), bucket="b", before_send_seconds=60), queue, queue_url="q")
+    producer = make_producer(PayloadWriter(InMemoryObjects(), bucket="b", before_send_seconds=60), queue, queue_url="q")
     large = Event.json("x" * 50_000, event_type="Filed", tenant_id="t-1")
     tracemalloc.start()
     try:
@@ -91,7 +92,7 @@ def sent_ids(world):
 def test_fifo_order_and_progress_are_kept_when_a_generator_is_published_in_chunks():
     world, places = Simulation(fifo=True), set()
     writer = PayloadWriter(InMemoryObjects(world.clock), bucket="b", before_send_seconds=60)
-    producer = Producer(writer, world.queues, queue_url=world.queue_url, max_payload_bytes=1)
+    producer = make_producer(writer, world.queues, queue_url=world.queue_url, max_payload_bytes=1)
     events = (event(number, io.BytesIO(b"xx" if number == 3 else b"x"), group_id=number % 2) for number in range(10))
     results = results_of(producer, events, on_progress=lambda place, *_: places.add(place))
     assert [number for number in sent_ids(world) if number % 2 == 0] == [0, 2, 4, 6, 8]

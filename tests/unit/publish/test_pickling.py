@@ -8,7 +8,7 @@ from http import HTTPStatus
 import pytest
 
 import claim_check
-from claim_check import Event, Producer, Published, Unpublished, errors
+from claim_check import Event, Published, Unpublished, errors
 from claim_check.consume.policy import ScheduledRetry
 from claim_check.foreign import RawMessage
 from claim_check.messages.event import has_encoded_json
@@ -18,6 +18,7 @@ from claim_check.testing import InMemoryObjects
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.queue import InMemoryQueues
 from tests.support.batches import results_of
+from tests.support.producers import make_producer
 
 FIELDS = {"event_type": "Ordered", "tenant_id": "acme"}
 MAPPINGS = {"domain_ref": {"orderId": 7}, "attributes": {"country": "fr"}}
@@ -78,7 +79,7 @@ def test_publish_results_equal_the_originals_after_pickling_and_unpickling(mappi
     queues = InMemoryQueues(ManualClock())
     queues.create("https://sqs/1/orders")
     store = PayloadWriter(InMemoryObjects(), bucket="bucket", before_send_seconds=60)
-    producer = Producer(store, queues, queue_url="https://sqs/1/orders", max_payload_bytes=10)
+    producer = make_producer(store, queues, queue_url="https://sqs/1/orders", max_payload_bytes=10)
     events = [
         Event.json(1, **FIELDS, **mappings),
         *(Event(payload=bytes(size), **FIELDS, **mappings) for size in (5, 11)),

@@ -9,12 +9,12 @@ import pytest
 from claim_check import Event, InvalidEvent
 from claim_check.payloads.source import CHUNK_BYTES
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
 from tests.support.fakes.telemetry import RecordedTelemetry
+from tests.support.producers import make_producer
 
 QUEUE = "https://sqs/0/documents"
 CONTENT = bytes(range(256)) * (3 * CHUNK_BYTES // 256)
@@ -30,7 +30,7 @@ def producer(faults):
     clock = ManualClock()
     runtime = clock.runtime(telemetry=RecordedTelemetry())
     store = PayloadWriter(InMemoryObjects(clock, faults), bucket="bucket", before_send_seconds=3600, runtime=runtime)
-    return Producer(store, InMemoryQueues(clock, faults), queue_url=QUEUE, runtime=runtime)
+    return make_producer(store, InMemoryQueues(clock, faults), queue_url=QUEUE, runtime=runtime)
 
 
 class Pause:

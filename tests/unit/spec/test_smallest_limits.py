@@ -9,7 +9,6 @@ from claim_check.errors import ErrorCode, InvalidSetting
 from claim_check.messages.payload_kinds import Claim
 from claim_check.outbox.relay import Relay
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.publish.sender import Published
 from claim_check.runtime import Retry
 from claim_check.settings import ConsumerSettings, ProducerSettings, UploadSettings
@@ -18,6 +17,7 @@ from claim_check.worker.loop import Worker
 from tests.support.batches import results_of
 from tests.support.harness import Fakes
 from tests.support.outbox_world import DESTINATION, ORDERS, OutboxWorld, relay_settings
+from tests.support.producers import make_producer
 
 at_and_over_the_limit = pytest.mark.parametrize(
     "limit, amount, fits", [(0, 0, True), (0, 1, False), (1, 1, True), (1, 2, False)]
@@ -34,7 +34,7 @@ def publish(payload, **limits):
     world = Fakes()
     runtime = world.clock.runtime()
     store = PayloadWriter(world.objects, bucket="payloads", before_send_seconds=1, runtime=runtime)
-    producer = Producer(store, world.queue, queue_url=world.queue_url, runtime=runtime, **limits)
+    producer = make_producer(store, world.queue, queue_url=world.queue_url, runtime=runtime, **limits)
     event = Event("Paid", tenant_id="acme", payload=payload, content_type="application/json")
     return results_of(producer, [event])[0]
 
@@ -46,7 +46,7 @@ def test_a_producers_largest_payload(limit, amount, fits):
 
 @pytest.mark.parametrize("limit, in_s3", [(0, True), (1, True), (100_000, False)])
 def test_inline_limit(limit, in_s3):
-    assert isinstance(publish(b"1", inline_limit=limit).payload, Claim) == in_s3
+    assert isinstance(publish(b"1", inline_limit_bytes=limit).payload, Claim) == in_s3
 
 
 @at_and_over_the_limit

@@ -6,12 +6,13 @@ from datetime import UTC, datetime
 
 import pytest
 
-from claim_check import Event, EventState, EventStates, PermanentError, Producer, Unpublished
+from claim_check import Event, EventState, EventStates, PermanentError, Unpublished
 from claim_check.errors import InvalidEvent, InvalidSetting, ReadRefused, Unavailable, UnsupportedVersion
 from claim_check.outbox import Staged
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.testing.faults import Crash
 from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, Fakes
+from tests.support.producers import make_producer
 
 NOT_SEEN = EventState(status="not-seen")
 
@@ -35,7 +36,7 @@ class Pipeline(Fakes):
         super().__post_init__()
         self.runtime = self.clock.runtime()
         writer = PayloadWriter(self.objects, bucket=BUCKET, before_send_seconds=3600, runtime=self.runtime)
-        self.producer = Producer(writer, self.queue, queue_url=self.queue_url, runtime=self.runtime)
+        self.producer = make_producer(writer, self.queue, queue_url=self.queue_url, runtime=self.runtime)
         self.states = EventStates(self.read_row, consumer=CONSUMER, runtime=self.runtime)
 
     def read_row(self, key):

@@ -12,7 +12,6 @@ from typer.testing import CliRunner
 
 from claim_check.errors import PermanentError, PublishError, ReadRefused, Unavailable
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.settings import SUBSCRIPTIONS_OUTPUT, ConsumerSettings, ProducerSettings
 from claim_check.spec.backoff import Backoff
 from claim_check.spec.state_settings import StateSettings
@@ -20,6 +19,7 @@ from claim_check_ops.cli import app
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.discovery.start_check import CannotStart, StartCheck
 from tests.support.harness import BUCKET, CONSUMER, Fakes
+from tests.support.producers import make_producer
 
 WHO = ["--tenant", "t-1", "--type", "DocumentUploaded"]
 TOPIC = "arn:aws:sns:us-east-1:000000000000:orders"
@@ -62,7 +62,7 @@ class Command:
         ]
         runtime = self.world.clock.runtime()
         writer = PayloadWriter(self.world.objects, bucket=BUCKET, before_send_seconds=60, runtime=runtime)
-        producer = Producer(writer, self.world.queue, queue_url=self.world.queue_url, runtime=runtime, parallel=1)
+        producer = make_producer(writer, self.world.queue, queue_url=self.world.queue_url, runtime=runtime, parallel=1)
         monkeypatch.setattr("claim_check_ops.cli.send._producer", lambda _: producer)
         monkeypatch.setattr("claim_check_ops.operations.send_outcomes._OUTCOME_POLLING", Backoff(base=0.001, cap=0.001))
         monkeypatch.setattr(Inventory, "_listed", property(lambda _: self._functions()))
