@@ -77,11 +77,8 @@ def inside_current_savepoints[Result](function: Callable[..., Result]) -> Callab
     origin = _current_origin()
 
     def call(*arguments: object) -> Result:
-        token = _origin.set(origin)
-        try:
+        with _origin.set(origin):
             return function(*arguments)
-        finally:
-            _origin.reset(token)
 
     return call
 

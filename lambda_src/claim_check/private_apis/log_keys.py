@@ -49,11 +49,8 @@ def _for_all_messages(initialize: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(initialize)
     def wrapper(*arguments: object, **options: object) -> None:
-        token = _formats.set(None)
-        try:
+        with _formats.set(None):
             initialize(*arguments, **options)
-        finally:
-            _formats.reset(token)
 
     return wrapper
 
@@ -86,10 +83,5 @@ def own_log_keys() -> Iterator[None]:
     if thread_keys is None:
         yield
         return
-    thread_token = thread_keys.set(dict(thread_keys.get()))
-    token = _formats.set({})
-    try:
+    with thread_keys.set(dict(thread_keys.get())), _formats.set({}):
         yield
-    finally:
-        _formats.reset(token)
-        thread_keys.reset(thread_token)

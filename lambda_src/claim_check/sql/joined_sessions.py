@@ -75,12 +75,9 @@ def session_in(unit: PostgresUnit, factory: Any) -> Iterator[Any]:
 
 
 def _connect(unit: PostgresUnit) -> Connection:
-    token = _joining.set(unit.join())
-    try:
+    with _joining.set(unit.join()):
         unit.settle_isolation_level()  # the engine's first connection would, so every message must behave alike
         return _engine.connect()
-    finally:
-        _joining.reset(token)
 
 
 def _follow_engine(factory: sessionmaker[Any], connection: Connection, unit: PostgresUnit) -> None:

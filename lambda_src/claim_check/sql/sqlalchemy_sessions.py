@@ -48,11 +48,8 @@ class Sessions:
     @contextmanager
     def watching(self) -> Iterator[None]:
         when_imported("sqlalchemy.orm", _listen_once)
-        token = _used.set(self)
-        try:
+        with _used.set(self):
             yield
-        finally:
-            _used.reset(token)
 
     def add(self, session: Any) -> None:
         self._forget_ended()

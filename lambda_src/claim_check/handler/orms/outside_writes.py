@@ -109,24 +109,18 @@ def watched_handler() -> WatchedHandler | None:
 @contextmanager
 def watching_handler(effect_token: str | None, earlier_blocks: set[object]) -> Iterator[None]:
     """Reject the block's writes outside its transaction, unless ``effect_token`` is None."""
-    token = _watched.set(None if effect_token is None else WatchedHandler(effect_token, earlier_blocks))
-    outer_blocks = _repeatable_blocks.set(frozenset())  # a block around a worker or a test doesn't cover its messages
-    try:
+    watched = None if effect_token is None else WatchedHandler(effect_token, earlier_blocks)
+    # A `safe_to_repeat` block around a worker or a test doesn't cover its messages.
+    with _watched.set(watched), _repeatable_blocks.set(frozenset()):
         yield
-    finally:
-        _repeatable_blocks.reset(outer_blocks)
-        _watched.reset(token)
 
 
 @contextmanager
 def watching_batch() -> Iterator[None]:
     """Raise if a load's ``apply`` returns with an ORM write uncommitted, because the load would advance regardless."""
     writes: list[Callable[[], bool]] = []
-    token = _batch_writes.set(writes)
-    try:
+    with _batch_writes.set(writes):
         yield
-    finally:
-        _batch_writes.reset(token)
     if any(is_uncommitted() for is_uncommitted in writes):
         error = CommitFailed(_UNCOMMITTED)
         error.permanent = True  # type: ignore[misc]  # smaller batches would find their uncommitted tokens, and pass
