@@ -37,8 +37,8 @@ MAKERS = {
 """How to make an error, by its first base in this order."""
 
 
-def copy_of(value):
-    return pickle.loads(pickle.dumps(value))  # noqa: S301 - our own
+def copy_of(value, protocol=None):
+    return pickle.loads(pickle.dumps(value, protocol))  # noqa: S301 - our own
 
 
 def error_classes():
@@ -64,14 +64,20 @@ def test_pickling_an_encoding_error_preserves_the_offsets_of_the_invalid_bytes()
     assert (copy.encoding, copy.object, copy.start, copy.end, copy.reason) == ("utf-8", b"a\xff", 1, 2, "invalid")
 
 
+@pytest.mark.parametrize("protocol", [0, pickle.HIGHEST_PROTOCOL])
 @pytest.mark.parametrize("mappings", [{}, MAPPINGS])
-def test_an_unpickled_event_equals_the_original_and_is_read_only(mappings):
+def test_an_unpickled_event_equals_the_original_and_is_read_only(mappings, protocol):
     event = Event.json({"total": 3}, **FIELDS, **mappings)
-    copy = copy_of(event)
+    copy = copy_of(event, protocol)
     assert copy == event
     assert has_encoded_json(copy)
     with pytest.raises(TypeError):
         copy.attributes["country"] = "de"
+
+
+def test_an_event_is_not_hashable():
+    with pytest.raises(TypeError, match="unhashable"):
+        hash(Event.json({"total": 3}, **FIELDS, **MAPPINGS))
 
 
 @pytest.mark.parametrize("mappings", [{}, MAPPINGS])
