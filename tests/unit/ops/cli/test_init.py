@@ -26,7 +26,7 @@ from claim_check_ops.cli.init import PROJECT
 from claim_check_ops.operations import init as operation
 from tests.support.projects import SHARED_BUILDS
 
-ROOT = Path(__file__).parents[5]
+ROOT = Path(__file__).parents[4]
 WITHOUT_AWS = {
     "PATH": os.environ["PATH"],
     "AWS_CONFIG_FILE": os.devnull,

@@ -28,17 +28,6 @@ from tests.support.harness import TENANT, documents
 from tests.support.replacements import CORRECTED, ReplacementWorld
 
 
-@pytest.fixture
-def world():
-    return DlqWorld()
-
-
-@pytest.fixture
-def command(world, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    return Command(world, tmp_path, monkeypatch)
-
-
 @pytest.mark.parametrize("unseen, by_sqs_id, code", [(0, False, 0), (1, False, 1), (1, True, 0)])
 def test_delete_fails_if_even_one_unseen_message_could_match(world, command, *, unseen, by_sqs_id, code):
     world.dead(2)

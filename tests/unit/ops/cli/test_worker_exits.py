@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.ops.cli.worker.test_command import ENVIRONMENT
+from tests.unit.ops.cli.test_worker import ENVIRONMENT
 
 pytestmark = pytest.mark.slow
 
-EXAMPLE = Path(__file__).parents[5] / "docs" / "examples" / "worker"
+EXAMPLE = Path(__file__).parents[4] / "docs" / "examples" / "worker"
 PROGRAM = """
 import faulthandler, multiprocessing, os, runpy, signal, sys, threading, types
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor

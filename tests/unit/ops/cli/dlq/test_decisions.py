@@ -34,11 +34,6 @@ NO_WAIT = {"canary_seconds": None, "settle_seconds": 0.0}
 
 
 @pytest.fixture
-def world():
-    return DlqWorld()
-
-
-@pytest.fixture
 def message(world):
     world.dead()
     return world.dlq().sample().messages[0]

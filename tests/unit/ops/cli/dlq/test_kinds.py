@@ -57,12 +57,6 @@ def world(fifo):
     return DlqWorld(fifo=fifo)
 
 
-@pytest.fixture
-def command(world, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    return Command(world, tmp_path, monkeypatch)
-
-
 def fail_and_move(world, envelope=None):
     sent = world.send(envelope)
     world.deliver(world.consumer(broken))

@@ -34,11 +34,6 @@ def text(value: str) -> MessageAttribute:
 
 
 @pytest.fixture
-def world() -> DlqWorld:
-    return DlqWorld()
-
-
-@pytest.fixture
 def fifo() -> DlqWorld:
     return DlqWorld(fifo=True)
 

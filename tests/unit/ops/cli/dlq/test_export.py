@@ -32,12 +32,6 @@ CONTENT = '{"item": "café"}\r\n'.encode()
 WITHOUT_PAYLOAD = [".gitignore", "envelope.json", "message.json"]
 
 
-@pytest.fixture
-def command(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    return Command(DlqWorld(), tmp_path, monkeypatch)
-
-
 def dead(world, content=CONTENT, **options):
     sent = world.send(world.envelope(content, **options))
     world.die(sent)

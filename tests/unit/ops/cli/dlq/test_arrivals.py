@@ -10,7 +10,6 @@ from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
 from claim_check_ops.operations.events.selection import Selection
 from tests.support.arrivals import Arrivals
-from tests.support.dlq_command import Command
 from tests.support.dlq_world import DAY, DlqWorld
 from tests.support.harness import TENANT
 
@@ -29,12 +28,6 @@ COPIED_OR_MOVED = [pytest.param({}, id="copied by the consumer"), *MOVED]
 @pytest.fixture(params=["standard", "FIFO"])
 def world(request):
     return DlqWorld(fifo=request.param == "FIFO")
-
-
-@pytest.fixture
-def command(world, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    return Command(world, tmp_path, monkeypatch)
 
 
 def erase(world, tenant=TENANT):

@@ -12,7 +12,6 @@ from claim_check.testing.clock import START
 from claim_check_ops.cli.dlq import app
 from claim_check_ops.shell.text import iso
 from tests.support.arrivals import CONDITIONS, Arrivals
-from tests.support.dlq_command import Command
 from tests.support.dlq_world import DAY, DlqWorld, broken
 
 HOUR = 3600
@@ -50,12 +49,6 @@ def fifo():
 @pytest.fixture
 def world(fifo):
     return DlqWorld(fifo=fifo)
-
-
-@pytest.fixture
-def command(world, tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    return Command(world, tmp_path, monkeypatch)
 
 
 def moved_by_sqs(world, name, *, tenant="acme", event_type="Placed", after=0, **row):
