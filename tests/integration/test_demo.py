@@ -7,12 +7,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.spec.limits import KIB, MIB
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.report import Moved, Report
+from tests.support.cli import run_cli
 from tests.support.demo_code import Deployment, DrillRun, Mix, Read, peak
 from tests.support.demo_code import demo_main as command
 from tests.support.deployed import deploy
@@ -86,7 +86,7 @@ def test_demo_run_fails_if_a_payload_is_deleted(
         yield own_aws, {name: deploy(own_aws, assembly, stacks=[name])[name].outputs}
 
     monkeypatch.setattr(command, "_deployed", deployed)
-    done = CliRunner().invoke(command.app, ["run", "--json", "--only", "documents", "--sabotage", SABOTAGED])
+    done = run_cli("run", "--json", "--only", "documents", "--sabotage", SABOTAGED, app=command.app)
     assert done.exit_code == 1, done.output
     documents = json.loads(done.stdout)["documents"]
     assert not documents["succeeded"]

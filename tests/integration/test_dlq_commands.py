@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check import Claim, Event
 from claim_check.aws.sqs import SqsQueue
@@ -27,7 +26,7 @@ from claim_check.messages.delivery import Delivery
 from claim_check.runtime import Runtime
 from claim_check.spec.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.documents import document_key
-from claim_check_ops.cli import app
+from tests.support.cli import run_cli
 from tests.support.dead_letters import dead_letter_copy
 from tests.support.demo_code import Deployment
 from tests.support.deployed import run_command
@@ -322,7 +321,7 @@ def loading(own_aws, store_url, monkeypatch, tmp_path):
 
 
 def dlq_json(loading, *arguments):
-    result = CliRunner().invoke(app, ["dlq", *arguments, "--json"], env=loading.variables(handler="orders:handle"))
+    result = run_cli("dlq", *arguments, "--json", env=loading.variables(handler="orders:handle"))
     return json.loads(result.stdout)
 
 

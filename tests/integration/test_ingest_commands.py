@@ -1,7 +1,6 @@
 """``claim-check ingest`` and the composed ingester, against the emulator."""
 
 import json
-import os
 import re
 import uuid
 from dataclasses import dataclass
@@ -10,7 +9,6 @@ from unittest.mock import Mock
 
 import boto3
 import pytest
-from typer.testing import CliRunner
 
 from claim_check import Table
 from claim_check.aws.session import Clients
@@ -22,8 +20,8 @@ from claim_check.reconciliation.runs import Progress
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings
 from claim_check.spec.tables import PARTITION_KEY, SORT_KEY, ledger_checkpoint_key
-from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
+from tests.support.cli import run_cli
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.integration
@@ -54,9 +52,7 @@ class Ingest:
 
     def run(self, *arguments: str) -> tuple[int, str]:
         """Run a command: exit code and output."""
-        absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
-        result = CliRunner().invoke(app, ["ingest", *arguments], env={**absent, **self.variables})
-        assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
+        result = run_cli("ingest", *arguments, settings=self.variables)
         return result.exit_code, re.sub(r"Compared [\d,]+ objects?\n", "", result.output)
 
     def reconcile(self, *arguments: str) -> dict[str, Any]:

@@ -8,15 +8,14 @@ import sys
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.settings import PRODUCER_OUTPUT
-from claim_check_ops.cli import app
 from claim_check_ops.discovery import start_check
 from claim_check_ops.local.cdk_cli import CdkCli, default_output
 from claim_check_ops.local.edits import Edits
 from claim_check_ops.local.function_output import FunctionOutput, followed
 from claim_check_ops.shell.aws import event_source_mappings
+from tests.support.cli import run_cli
 from tests.support.deployed import command_environment, deploy, run_command
 from tests.support.pages import ROOT
 from tests.support.projects import synthesize_project
@@ -357,7 +356,7 @@ def test_output_explains_why_a_breakpoint_fails(project):
 
 @pytest.mark.integration
 def test_local_up_rejects_a_folder_without_cdk_json(tmp_path: Path) -> None:
-    done = CliRunner().invoke(app, ["local", "up", "--project", str(tmp_path)], env={"COLUMNS": "200"})
+    done = run_cli("local", "up", "--project", str(tmp_path), env={"COLUMNS": "200"})
     assert done.exit_code == 2
     assert "has no cdk.json" in " ".join(done.stderr.replace("│", " ").split())
 

@@ -10,11 +10,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from typer.testing import CliRunner
 
-from claim_check_ops.cli import app
 from claim_check_ops.cli.init import PROJECT
 from claim_check_ops.local import commands
+from tests.support.cli import run_cli
 from tests.support.pages import EXAMPLES, run_app
 from tests.support.projects import SHARED_BUILDS
 
@@ -39,7 +38,7 @@ def up(*statements, options=(), while_running=lambda: None):
 def local_up(options, while_running):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(commands, "_interrupt", lambda: nullcontext(SimpleNamespace(wait=while_running)))
-        return CliRunner().invoke(app, ["local", "up", *options], catch_exceptions=False)
+        return run_cli("local", "up", *options)
 
 
 def send():

@@ -14,7 +14,6 @@ import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_sns as sns
-from typer.testing import CliRunner
 
 from claim_check.aws.session import Clients
 from claim_check.dynamodb.client import to_dynamodb
@@ -26,10 +25,10 @@ from claim_check.spec import object_keys, tables
 from claim_check.spec.limits import DAY_SECONDS
 from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, DomainTable, FifoOptions, Outbox
 from claim_check_examples.orders import ORDER_PLACED, PAYMENT_DUE, Order
-from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
 from stacks.examples.orders_stack import HANDLER_PACKAGE
 from tests.integration.conftest import OutputsOf
+from tests.support.cli import run_cli
 from tests.support.demo_code import DESTINATION, TENANT, Orders, OrdersDeployment, find_orders
 from tests.support.deployed import deploy
 from tests.support.outbox_rows import row_of
@@ -135,11 +134,11 @@ def test_expired_row_fails_and_discarding_it_unblocks_its_group(
 
     for name, value in orders.aws.environment().items():
         monkeypatch.setenv(name, value)
-    listed = CliRunner().invoke(app, ["outbox", "list", "--json"])
+    listed = run_cli("outbox", "list", "--json")
     assert [row["key"] for row in json.loads(listed.output)["rows"]] == [key]
-    refused = CliRunner().invoke(app, ["outbox", "retry", key])
+    refused = run_cli("outbox", "retry", key)
     assert (refused.exit_code, refused.output.splitlines()[0]) == (1, f"{key}: too old")
-    assert CliRunner().invoke(app, ["outbox", "discard", key, "--go"]).exit_code == 0
+    assert run_cli("outbox", "discard", key, "--go").exit_code == 0
 
     def sent() -> bool:
         sweep(orders)

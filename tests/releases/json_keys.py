@@ -10,12 +10,11 @@ from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.aws.session import Clients
-from claim_check_ops.cli import app
 from tests.releases.json_scenarios import SCENARIOS
 from tests.support.caller import neutral
+from tests.support.cli import run_cli
 
 KEYED_BY_DATA = {
     "dlq list": ("groups[].examples", "otherQueues"),
@@ -54,7 +53,7 @@ class Cli:
         words = shlex.split(f"{form} {arguments}")
         if form not in _ALWAYS_JSON:
             words.append("--json")
-        result = CliRunner().invoke(app, words, catch_exceptions=False)
+        result = run_cli(*words)
         assert result.exit_code == code, f"{shlex.join(words)} exited with {result.exit_code}:\n{result.output}"
         self.printed[f"{form} ({case})" if case else form].append(json.loads(result.stdout))
 

@@ -11,13 +11,12 @@ from unittest.mock import patch
 
 import pydantic
 import pytest
-from typer.testing import CliRunner
 
 from claim_check import Event, FileFormat
 from claim_check.aws import wiring
 from claim_check.dynamodb.client import from_dynamodb
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.cli import app
+from tests.support.cli import run_cli
 from tests.support.loads import TABLE, loading_pipeline, unfinished_row
 from tests.support.stored_data import EVENT_TYPE, SECONDS, TENANT
 from tests.support.waiting import wait_until
@@ -134,7 +133,7 @@ class Upgrade:
         with patch.dict(os.environ, self.pipeline.variables(handler="orders:handle")), ThreadPoolExecutor(1) as pool:
             consumer = pool.submit(wait_until, consume_once, what="the redrive", timeout=SECONDS, interval=0.1)
             try:
-                result = CliRunner().invoke(app, ["dlq", "redrive", "--go", "--settle=0s"])
+                result = run_cli("dlq", "redrive", "--go", "--settle=0s")
             finally:
                 redriven.set()
         consumer.result()

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.aws.session import Clients
 from claim_check.dynamodb.client import from_dynamodb
@@ -36,7 +35,7 @@ from claim_check.spec.tables import TTL
 from claim_check.sql import Database, PostgresOutbox
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.objects import InMemoryObjects
-from claim_check_ops.cli import app
+from tests.support.cli import run_cli
 from tests.support.fakes.outbox_table import FakeOutboxTable
 from tests.support.outbox_rows import NOW, row_of
 from tests.support.outbox_world import relay_settings
@@ -545,7 +544,7 @@ def test_retrying_all_rows_restores_the_commit_order_of_a_group(case: Case, monk
     )
     monkeypatch.setattr("claim_check_ops.cli.outbox._opened", lambda *_: (failed, settings))
 
-    CliRunner().invoke(app, ["outbox", "retry", "--all"], catch_exceptions=False)
+    run_cli("outbox", "retry", "--all")
 
     found = case.group(rows[0].group_key or "")
     assert found is not None

@@ -11,7 +11,6 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
 from claim_check.outbox.relay import Relay
@@ -19,10 +18,10 @@ from claim_check.spec.tables import InboxState
 from claim_check.sql import Connection, Database, PostgresInbox, PostgresOutbox, migrations
 from claim_check.sql import connecting as postgres
 from claim_check.sql.migrations import migrate, migrate_when_available
-from claim_check_ops.cli import app
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.operations.status.postgres import pending_migrations
 from tests.support.benchmark_code import analyze, block_groups, fill_outbox, rows_read
+from tests.support.cli import run_cli
 from tests.support.harness import Fakes
 from tests.support.inbox_rows import row_of
 from tests.support.outbox_rows import row_of as outbox_row
@@ -110,7 +109,7 @@ def test_a_migration_waits_up_to_its_timeout_for_the_database_to_start(empty: Co
 
 
 def test_the_tables_can_be_created_with_the_printed_sql(empty: Connect) -> None:
-    empty().execute(CliRunner().invoke(app, ["db", "migrate", "--sql"]).stdout.encode())
+    empty().execute(run_cli("db", "migrate", "--sql").stdout.encode())
     use(empty())
 
 
@@ -268,7 +267,7 @@ def writer(world: SqlWorld) -> Iterator[Connection]:
 
 
 def printed_sql() -> bytes:
-    return CliRunner().invoke(app, ["db", "migrate", "--sql"]).stdout.encode()
+    return run_cli("db", "migrate", "--sql").stdout.encode()
 
 
 def test_a_relay_works_before_and_after_the_migration(world: SqlWorld) -> None:
@@ -285,7 +284,7 @@ def test_commands_report_a_pending_migration(world: SqlWorld, postgres_server) -
     ((name,),) = world.database.execute(b"SELECT current_database()")
     url = postgres_server.url.replace("@/postgres", f"@/{name}")
     with closing(postgres.database(url)):
-        before = CliRunner().invoke(app, ["db", "status", "--database", url])
+        before = run_cli("db", "status", "--database", url)
         assert (before.exit_code, before.stdout) == (
             1,
             "A migration is pending. Fix: run claim-check db migrate with the same options\n",
@@ -293,7 +292,7 @@ def test_commands_report_a_pending_migration(world: SqlWorld, postgres_server) -
         (component,) = pending_migrations([url, url])
         assert (component.state, component.findings[0].command) == ("healthy", "claim-check db migrate")
         migrate(world.database)
-        assert CliRunner().invoke(app, ["db", "status", "--database", url]).exit_code == 0
+        assert run_cli("db", "status", "--database", url).exit_code == 0
         assert pending_migrations([url]) == []
 
 

@@ -2,12 +2,10 @@
 
 from dataclasses import replace
 
-from typer.testing import CliRunner
-
 from claim_check import inbox_stores
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.cli import app
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from tests.support.cli import run_cli
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import TTL_SECONDS
@@ -67,6 +65,6 @@ class BlockingPipeline:
 
     def run(self, *arguments, code=0):
         """Run a command, and return its output as one line."""
-        result = CliRunner().invoke(app, arguments, env=self.variables, catch_exceptions=False)
+        result = run_cli(*arguments, env=self.variables)
         assert result.exit_code == code, result.output
         return " ".join(result.output.split())

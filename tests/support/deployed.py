@@ -9,12 +9,10 @@ from pathlib import Path
 from typing import Any, Final
 from unittest.mock import patch
 
-from typer.testing import CliRunner
-
 from claim_check.aws.session import Clients, shared
-from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.shell.aws import event_source_mappings, listed
+from tests.support.cli import run_cli
 from tests.support.cloudformation import DeployedStack, deploy_assembly
 
 MAX_ATTEMPTS: Final = "CLAIM_CHECK_MAX_ATTEMPTS"
@@ -95,9 +93,7 @@ def run_command(aws: EmbeddedAws, *arguments: str, **variables: str) -> subproce
     with patch("claim_check.aws.session.Clients", return_value=clients):
         shared()
     try:
-        done = CliRunner().invoke(app, arguments, env={name: wanted.get(name) for name in {*os.environ, *wanted}})
+        done = run_cli(*arguments, env={name: wanted.get(name) for name in {*os.environ, *wanted}})
     finally:
         shared.cache_clear()
-    if done.exception is not None and not isinstance(done.exception, SystemExit):
-        raise done.exception
     return subprocess.CompletedProcess(arguments, done.exit_code, done.stdout, done.stderr)

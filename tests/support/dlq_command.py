@@ -1,16 +1,14 @@
 """Runs ``claim-check dlq`` on the fakes."""
 
 import json
-import os
 from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.cli import app
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from tests.support.cli import run_cli
 from tests.support.dlq_world import DlqWorld
 from tests.support.harness import BUCKET, CONSUMER, TTL_SECONDS
 
@@ -33,7 +31,6 @@ class Command:
         return self.world.dlq()
 
     def run(self, *arguments: str, code: int = 0) -> Any:
-        absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         told = {
             "CLAIM_CHECK_CONSUMER": CONSUMER,
             "CLAIM_CHECK_BUCKET": BUCKET,
@@ -43,9 +40,8 @@ class Command:
             "CLAIM_CHECK_INBOX_TTL_SECONDS": str(TTL_SECONDS),
             "CLAIM_CHECK_HANDLER": "h:h",
         }
-        result = CliRunner().invoke(app, ["dlq", *arguments], env={**absent, **told})
+        result = run_cli("dlq", *arguments, settings=told)
         self.stderr = result.stderr
-        assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
         assert result.exit_code == code, result.output
         assert self.world.all_visible()
         return json.loads(result.stdout) if "--json" in arguments and code in {0, 1} else result.output

@@ -6,17 +6,16 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check import inbox_stores
 from claim_check.inbox import InboxRow
 from claim_check.spec import tables
 from claim_check.spec.tables import InboxState
 from claim_check.testing.clock import START
-from claim_check_ops.cli import app
 from claim_check_ops.operations.status.components import Region
 from claim_check_ops.operations.status.facts import EventSourceMapping
 from claim_check_ops.shell import aws
+from tests.support.cli import run_cli
 from tests.support.fakes.aws_clients import FakeCloudWatch, FakeLambda, FakeSns, FakeSqs, FakeSts
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.fakes.stacks import FakeStacks
@@ -116,8 +115,7 @@ class Command:
 
     def run(self, *arguments: str) -> tuple[int, str, str]:
         """Run a command, and return its exit code and output."""
-        result = CliRunner().invoke(app, list(arguments))
-        assert result.exception is None or isinstance(result.exception, SystemExit)
+        result = run_cli(*arguments)
         return result.exit_code, result.stdout, result.stderr
 
     def rows(self, *rows: InboxRow) -> None:

@@ -15,7 +15,6 @@ from urllib.parse import urlencode
 import psycopg
 from psycopg import sql
 from psycopg.types.json import Jsonb
-from typer.testing import CliRunner
 
 from claim_check import Event, PermanentError, settings
 from claim_check.aws import wiring
@@ -33,7 +32,7 @@ from claim_check.uploads import wiring as uploads_wiring
 from claim_check.webhooks import wiring as webhooks_wiring
 from claim_check.webhooks.https import Answer
 from claim_check.webhooks.table import DynamoDbEndpoints
-from claim_check_ops.cli import app
+from tests.support.cli import run_cli
 from tests.support.fakes.telemetry import RecordedTelemetry
 
 TENANT = "acme"
@@ -220,7 +219,7 @@ class Pipeline:
     def command(self, line, *, code=0, **changed):
         """Run a command of the CLI, and return its JSON."""
         variables = self.variables(handler="orders:handle", **changed)
-        result = CliRunner().invoke(app, [*line.split(), "--json"], env=variables)
+        result = run_cli(*line.split(), "--json", env=variables)
         assert result.exit_code == code, result.output
         return json.loads(result.stdout)
 

@@ -6,13 +6,12 @@ import pytest
 from aws_cdk import Duration
 from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
-from typer.testing import CliRunner
 
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, Outbox, RetentionTerms
 from claim_check_cdk.buckets.cold_storage import LEAST_COLD_DAYS
-from claim_check_ops.cli import app
 from claim_check_ops.plan import assumptions as assumed
 from docs import generate_costs
+from tests.support.cli import run_cli
 from tests.support.templates import make_stack, only
 
 
@@ -40,7 +39,7 @@ def test_the_assumed_retention_with_a_delay_matches_an_outboxs_destination(hours
     stack = make_stack()
     pipeline = ClaimCheckPipeline(stack, "Reminders")
     Outbox(stack, "Outbox", destinations={"reminders": pipeline}, max_delay=Duration.hours(hours))
-    printed = CliRunner().invoke(app, ["plan", "--json", "--rate", "1", "--delay", f"{hours}h"]).stdout
+    printed = run_cli("plan", "--json", "--rate", "1", "--delay", f"{hours}h").stdout
     assert json.loads(printed)["retentionDays"] == pipeline.bucket.retention_plan().days  # type: ignore[attr-defined]
 
 
@@ -57,7 +56,7 @@ def test_the_assumed_expiry_and_move_to_cold_storage_match_the_lifecycle_rules(c
         Outbox(stack, "Outbox", destinations={"videos": pipeline}, max_delay=Duration.hours(hours))
         options += ["--delay", f"{hours}h"]
     rule = only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"][-1]
-    planned = json.loads(CliRunner().invoke(app, ["plan", "--json", *options]).stdout)
+    planned = json.loads(run_cli("plan", "--json", *options).stdout)
     assert planned["retentionDays"] == pipeline.bucket.retention_plan().days
     assert planned["coldAfterDays"] == rule["Transitions"][0]["TransitionInDays"]
     assert (int(rule["ObjectSizeGreaterThan"]), LEAST_COLD_DAYS) == (assumed.COLD_ABOVE_BYTES, assumed.LEAST_COLD_DAYS)

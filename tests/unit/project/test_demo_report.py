@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 from rich.console import Console
-from typer.testing import CliRunner, Result
+from typer.testing import Result
 
 from claim_check_ops.shell import terminal
+from tests.support.cli import run_cli
 from tests.support.demo_code import Row, Scenario, Segment, Step, parse, path
 from tests.support.demo_code import demo_main as command
 
@@ -115,7 +116,7 @@ def run(monkeypatch: pytest.MonkeyPatch, folder: Path, scenarios: list[Scenario]
     makers = {str(number): partial(scenarios.__getitem__, number) for number in range(len(scenarios))}
     monkeypatch.setattr(command, "_scenarios", lambda *_: makers)
     monkeypatch.setattr(command, "REPORT", folder / "new" / "run.html")
-    return CliRunner().invoke(command.app, ["run", *options])
+    return run_cli("run", *options, app=command.app)
 
 
 def test_a_successful_run_ends_with_a_summary_line_and_the_next_step(

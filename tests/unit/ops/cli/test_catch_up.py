@@ -6,15 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 from botocore.exceptions import ClientError
-from typer.testing import CliRunner
 
 from claim_check.errors import ReadRefused
 from claim_check.messages.delivery import SendResult
 from claim_check.spec.limits import DAY_SECONDS
-from claim_check_ops.cli import app
 from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.operations.catch_up import findings
 from claim_check_ops.operations.events.advice import IF_FILES_ARE_SHARED
+from tests.support.cli import run_cli
 from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, locations, notification
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import TTL_SECONDS, settings
@@ -31,7 +30,7 @@ def catch_up(world, monkeypatch):
     def run(*options, exit_code=0, load_from=LOCATIONS, **fields):
         of_consumer = settings(load_from=load_from, **fields)
         monkeypatch.setattr(Catalog, "one", lambda *_: SimpleNamespace(settings=of_consumer))
-        result = CliRunner().invoke(app, ["catch-up", *options], catch_exceptions=False)
+        result = run_cli("catch-up", *options)
         assert result.exit_code == exit_code, result.output
         return json.loads(result.stdout) if "--json" in options else " ".join(result.output.split())
 

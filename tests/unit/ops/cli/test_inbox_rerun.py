@@ -1,12 +1,10 @@
 """``claim-check inbox rerun`` processes each completed event once more, even if it's interrupted."""
 
 import json
-import os
 from dataclasses import replace
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check import Event, inbox_stores
 from claim_check.dynamodb.transaction import Transaction
@@ -19,10 +17,10 @@ from claim_check.messages.payload_kinds import Claim
 from claim_check.testing import InMemoryOutbox
 from claim_check.testing.clock import START
 from claim_check.testing.results import OUTBOX_TABLE
-from claim_check_ops.cli import app
 from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages
 from claim_check_ops.operations.inbox.restore.recovery import sameness
 from claim_check_ops.shell.text import iso
+from tests.support.cli import run_cli
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import BUCKET, CONSUMER, TENANT, TTL_SECONDS, Fakes, Sent, documents
@@ -67,7 +65,6 @@ class Command:
         self.world.work_with(documents)
 
     def run(self, *arguments: str, code: int = 0, name: str = "rerun", **changed: str | None) -> Any:
-        absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         variables = {
             "CLAIM_CHECK_CONSUMER": CONSUMER,
             "CLAIM_CHECK_BUCKET": BUCKET,
@@ -79,8 +76,7 @@ class Command:
         }
         options = ["--before", iso(DEPLOYED), "--rate", "1000"] if name == "rerun" else []
         call = ["inbox", name, *options, *arguments]
-        result = CliRunner().invoke(app, call, env={**absent, **variables, **changed})
-        assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
+        result = run_cli(*call, settings=variables | changed)
         assert result.exit_code == code, result.output
         return json.loads(result.stdout) if "--json" in arguments else result.output
 

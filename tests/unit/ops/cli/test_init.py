@@ -19,11 +19,10 @@ from itertools import takewhile
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
-from claim_check_ops.cli import app
 from claim_check_ops.cli.init import PROJECT
 from claim_check_ops.operations import init as operation
+from tests.support.cli import run_cli
 from tests.support.projects import SHARED_BUILDS
 
 ROOT = Path(__file__).parents[4]
@@ -38,7 +37,7 @@ WITHOUT_AWS = {
 
 
 def init(folder):
-    return CliRunner().invoke(app, ["init", str(folder)], env={"COLUMNS": "200"})
+    return run_cli("init", str(folder), env={"COLUMNS": "200"})
 
 
 @pytest.fixture(scope="module")

@@ -10,11 +10,10 @@ from types import SimpleNamespace
 
 import boto3
 import pytest
-from typer.testing import CliRunner
 
-from claim_check_ops.cli import app
 from claim_check_ops.local import commands, running, wait_until
 from claim_check_ops.local.postgres import CONTEXT
+from tests.support.cli import run_cli
 
 SETTINGS = json.dumps({f"CLAIM_CHECK_SETTING_{number}": "value" for number in range(20)})
 
@@ -39,7 +38,7 @@ def variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[
 
 
 def test_long_output_lines_are_not_wrapped(variables: dict[str, str]) -> None:
-    printed = CliRunner().invoke(app, ["local", "up"], env={"COLUMNS": "80"}).stdout.splitlines()
+    printed = run_cli("local", "up", env={"COLUMNS": "80"}).stdout.splitlines()
     assert f"  Shop.Settings = {SETTINGS}" in printed
     assert printed[printed.index("Watch the messages in your browser:") + 1].startswith("  http://127.0.0.1:")
     assert f"  export AWS_ENDPOINT_URL={variables['AWS_ENDPOINT_URL']}" in printed
@@ -47,7 +46,7 @@ def test_long_output_lines_are_not_wrapped(variables: dict[str, str]) -> None:
 
 @pytest.mark.usefixtures("variables")
 def test_postgres_option_sets_the_cdk_context_and_prints_database_url() -> None:
-    printed = CliRunner().invoke(app, ["local", "up", "--postgres"]).stdout.splitlines()
+    printed = run_cli("local", "up", "--postgres").stdout.splitlines()
     assert f"  Shop.context = {CONTEXT}" in printed
     assert "  export DATABASE_URL='postgresql:///?a=b&c=d'" in printed
     assert printed[-1] == "  claim-check local deploy"
@@ -58,14 +57,14 @@ def test_postgres_option_sets_the_cdk_context_and_prints_database_url() -> None:
 def test_other_shells_bypass_their_tunnel_only_for_a_local_database(monkeypatch, options, address) -> None:
     shell = {"PGHOSTADDR": "127.0.0.1"}
     monkeypatch.setattr(commands, "_interrupt", lambda: nullcontext(SimpleNamespace(wait=lambda: running.adopt(shell))))
-    printed = CliRunner().invoke(app, ["local", "up", *options]).stdout
+    printed = run_cli("local", "up", *options).stdout
     assert shell["PGHOSTADDR"] == address
     assert ("PGHOSTADDR" in printed) == bool(options)
 
 
 def test_second_emulator_in_the_same_folder_is_rejected(variables: dict[str, str]) -> None:
     with running.announce(variables):
-        refused = CliRunner().invoke(app, ["local", "up"])
+        refused = run_cli("local", "up")
         assert refused.exit_code == 1
         assert f"Process {os.getpid()} is already running an emulator for {Path.cwd()}" in refused.stderr
         running.adopt({})
@@ -85,10 +84,10 @@ def test_stale_emulator_file_is_ignored_and_replaced() -> None:
     running.FILE.parent.mkdir()
     # Its process id belongs to another process by now; nothing listens on port 1.
     running.FILE.write_text(json.dumps({"pid": os.getpid(), "environment": {"AWS_ENDPOINT_URL": "http://127.0.0.1:1"}}))
-    result = CliRunner().invoke(app, ["--local", "status"])
+    result = run_cli("--local", "status")
     assert result.exit_code == 2
     assert "claim-check local up" in result.stderr
-    assert CliRunner().invoke(app, ["local", "up"]).exit_code == 0
+    assert run_cli("local", "up").exit_code == 0
     assert not running.FILE.exists()
 
 
@@ -102,7 +101,7 @@ def test_emulator_file_is_kept_on_exit_if_another_emulator_overwrote_it(variable
 def test_local_up_ignores_aws_profile_and_tells_the_user_to_unset_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AWS_PROFILE", "company")
     monkeypatch.setattr(commands, "deploy_app", lambda *_, **__: {"Shop": {"Profile": boto3.Session().profile_name}})
-    printed = CliRunner().invoke(app, ["local", "up"]).stdout.splitlines()
+    printed = run_cli("local", "up").stdout.splitlines()
     assert "  Shop.Profile = default" in printed
     assert printed[printed.index("To point other programs at it, paste this into their shell:") + 1].startswith(
         "  unset AWS_PROFILE AWS_DEFAULT_PROFILE AWS_SESSION_TOKEN AWS_CREDENTIAL_EXPIRATION"
@@ -112,7 +111,7 @@ def test_local_up_ignores_aws_profile_and_tells_the_user_to_unset_it(monkeypatch
 @pytest.mark.usefixtures("variables")
 def test_local_up_on_windows_says_to_use_wsl(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(os, "fork")
-    refused = CliRunner().invoke(app, ["local", "up"])
+    refused = run_cli("local", "up")
     assert refused.exit_code == 1
     assert "Fix: run this command in WSL" in refused.stderr
 
@@ -120,7 +119,7 @@ def test_local_up_on_windows_says_to_use_wsl(monkeypatch: pytest.MonkeyPatch) ->
 def test_local_deploy_reuses_the_options_of_local_up_and_ignores_the_shell(variables, monkeypatch, tmp_path):
     Path("shop").mkdir()
     Path("shop/cdk.json").touch()
-    CliRunner().invoke(app, ["local", "up", "--postgres", "--project", "shop", "--app", "python other.py"])
+    run_cli("local", "up", "--postgres", "--project", "shop", "--app", "python other.py")
     deployments = []
 
     def deploy_app(aws, project, _, *, cdk_app, context, **__):
@@ -131,21 +130,21 @@ def test_local_deploy_reuses_the_options_of_local_up_and_ignores_the_shell(varia
     monkeypatch.setattr(commands, "deploy_app", deploy_app)
     shell = {"AWS_PROFILE": "production", "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS": "true", "CDK_DEFAULT_ACCOUNT": "2"}
     with running.announce(variables):
-        assert CliRunner().invoke(app, ["local", "deploy"], env=shell).stdout == "Deployed.\n"
+        assert run_cli("local", "deploy", env=shell).stdout == "Deployed.\n"
     hiding = {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
     settings = variables | hiding | {"AWS_EC2_METADATA_DISABLED": "true"}
     assert deployments == [(tmp_path.resolve() / "shop", "python other.py", CONTEXT, settings, "aws://1/eu-west-1")]
 
 
 def why_not_deployed():
-    refused = CliRunner().invoke(app, ["local", "deploy"], catch_exceptions=False)
+    refused = run_cli("local", "deploy")
     assert (refused.exit_code, refused.stdout) == (1, "")
     return refused.stderr
 
 
 @pytest.mark.usefixtures("variables")
 def test_local_deploy_needs_a_running_emulator():
-    CliRunner().invoke(app, ["local", "up"])
+    run_cli("local", "up")
     assert "No emulator was started" in why_not_deployed()
 
 

@@ -5,10 +5,9 @@ import re
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.errors import Unavailable
-from claim_check_ops.cli import app
+from tests.support.cli import run_cli
 from tests.support.outbox_world import OutboxWorld, relay_settings
 from tests.unit.outbox.test_failed import delay, fail, failed_rows
 
@@ -24,7 +23,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> OutboxWorld:
 
 
 def run(*words: str) -> Any:
-    return CliRunner().invoke(app, ["outbox", *words])
+    return run_cli("outbox", *words)
 
 
 def test_the_cli_lists_failed_rows(world: OutboxWorld) -> None:

@@ -5,18 +5,17 @@ import re
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check_cdk.consumers import queue_consumer
 from claim_check_cdk.functions import sizing
-from claim_check_ops.cli import app
 from claim_check_ops.plan import assumptions
+from tests.support.cli import run_cli
 
 pytestmark = pytest.mark.partly_slow(keep_every=3)
 
 
 def planned(options: str) -> dict[str, Any]:
-    result = CliRunner().invoke(app, ["plan", "--json", *options.split()])
+    result = run_cli("plan", "--json", *options.split())
     assert result.exit_code == 0, result.output
     found: dict[str, Any] = json.loads(result.stdout)
     return found
@@ -134,7 +133,7 @@ def test_applying_the_top_cost_saving_suggestion_lowers_the_estimate_by_the_prom
     saved = before["usdPerMonth"]["total"] - after["usdPerMonth"]["total"]
     assert largest["usdPerMonth"] == pytest.approx(saved, abs=0.02)
     assert change not in [saving["change"] for saving in after["savings"]]
-    assert change in CliRunner().invoke(app, ["plan", *options.split()], env={"COLUMNS": "200"}).output
+    assert change in run_cli("plan", *options.split(), env={"COLUMNS": "200"}).output
 
 
 @pytest.mark.parametrize(
@@ -150,7 +149,7 @@ def test_applying_the_top_cost_saving_suggestion_lowers_the_estimate_by_the_prom
     ],
 )
 def test_invalid_option_prints_one_error_and_exits_with_2(options: str) -> None:
-    result = CliRunner().invoke(app, ["plan", *options.split()])
+    result = run_cli("plan", *options.split())
     assert result.exit_code == 2
     assert result.output.count("Error") == 1
 
@@ -166,14 +165,14 @@ def test_a_compression_ratio_close_to_one_does_not_change_the_cost_estimate():
 
 @pytest.mark.parametrize("days, is_too_short", [(1, True), (7, False)])
 def test_plan_suggests_zero_redrive_rounds_and_says_if_the_retention_is_still_too_short(days, is_too_short):
-    printed = " ".join(CliRunner().invoke(app, ["plan", "--rate", "1", "--retention-days", str(days)]).output.split())
+    printed = " ".join(run_cli("plan", "--rate", "1", "--retention-days", str(days)).output.split())
     assert "RetentionTerms(redrive_rounds=0)" in printed
     assert ("do not reach" in printed) is is_too_short
 
 
 def printed(options: str) -> str:
     """What the command prints for people, in one line."""
-    result = CliRunner().invoke(app, ["plan", *options.split()])
+    result = run_cli("plan", *options.split())
     assert result.exit_code == 0, result.output
     return " ".join(result.stdout.split())
 
@@ -196,7 +195,7 @@ def test_output_omits_the_compression_note_if_the_inbox_compresses_nothing(optio
     ["--rate 1000 --groups 20", "--rate 5 --payload 1.4kB --consumers 2 --inline 1", "--rate 0.5 --batch-size 10"],
 )
 def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
-    lines = CliRunner().invoke(app, ["plan", *options.split()], env={"COLUMNS": "80"}).stdout.splitlines()
+    lines = run_cli("plan", *options.split(), env={"COLUMNS": "80"}).stdout.splitlines()
     assert len([line for line in lines if "───" in line]) == 3, "a table that is too wide is printed row by row"
 
 
@@ -221,7 +220,7 @@ def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
 )
 def test_a_ceiling_gets_a_warning_only_when_it_is_exceeded(options: str, below: int, above: int, warning: str) -> None:
     for value in (below, above):
-        result = CliRunner().invoke(app, ["plan", *options.split(), str(value)])
+        result = run_cli("plan", *options.split(), str(value))
         assert (result.exit_code, warning in " ".join(result.output.split())) == (0, value == above)
 
 
@@ -277,4 +276,4 @@ def test_the_table_suggests_a_batching_window_only_for_a_thread_safe_handler():
 
 
 def test_advice_to_shorten_the_retention_warns_of_deletion() -> None:
-    assert "deletes older messages" in " ".join(CliRunner().invoke(app, ["plan", "--rate", "1"]).stdout.split())
+    assert "deletes older messages" in " ".join(run_cli("plan", "--rate", "1").stdout.split())

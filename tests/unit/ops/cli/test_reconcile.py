@@ -1,7 +1,6 @@
 """The command ``claim-check reconcile``: its output, arguments and exit codes."""
 
 import json
-import os
 import re
 from collections.abc import Mapping
 from pathlib import Path
@@ -9,18 +8,17 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.reconciliation import PayloadReconciliation
 from claim_check.settings import ReconcilerSettings, RelaySettings
 from claim_check.spec.object_keys import key_hash
-from claim_check_ops.cli import app
 from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory
 from claim_check_ops.operations import reconcile as operation
 from claim_check_ops.operations.reconcile import CheckpointFile, find_scope
 from claim_check_ops.shell import aws, terminal
+from tests.support.cli import run_cli
 from tests.support.fakes.aws_clients import FakeLambda, FakeSts
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.reconciliation_world import BUCKET, DAY, ReconciliationFakes, key_of
@@ -56,10 +54,7 @@ class Command:
         )
 
     def run(self, *arguments: str, variables: Mapping[str, str] = DEPLOYED) -> Any:
-        absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
-        result = CliRunner().invoke(app, ["reconcile", *arguments], env={**absent, **variables})
-        assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
-        return result
+        return run_cli("reconcile", *arguments, settings=variables)
 
 
 @pytest.fixture

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.errors import EventTooLarge, InvalidEvent, Overtaken, PublishError
 from claim_check.messages.envelope_codec import decode
@@ -17,9 +16,9 @@ from claim_check.messages.payload_kinds import Claim
 from claim_check.publish.sender import Published, Unpublished
 from claim_check.settings import ProducerSettings
 from claim_check.spec.limits import MIB
-from claim_check_ops.cli import app
 from claim_check_ops.operations.send import BATCHED_BYTES, File, checked_files, send_files
 from claim_check_ops.shell import terminal
+from tests.support.cli import run_cli
 from tests.support.payload_sources import Sources
 from tests.support.send_world import BUCKET, FIFO, STANDARD, SenderOnFakes
 
@@ -40,15 +39,12 @@ class Command:
         return self.world.producer
 
     def run(self, *arguments: str, queue_url: str = STANDARD, stdin: bytes = b"") -> Any:
-        absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         environment = {
             "CLAIM_CHECK_BUCKET": "b",
             "CLAIM_CHECK_QUEUE_URL": queue_url,
             "CLAIM_CHECK_BEFORE_SEND_SECONDS": "3600",
         }
-        result = CliRunner().invoke(app, ["send", *arguments], env={**absent, **environment}, input=stdin)
-        assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
-        return result
+        return run_cli("send", *arguments, settings=environment, input=stdin)
 
 
 @pytest.fixture

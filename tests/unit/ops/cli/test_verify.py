@@ -11,12 +11,10 @@ from unittest.mock import Mock
 
 import pytest
 from botocore.exceptions import ClientError
-from typer.testing import CliRunner
 
 from claim_check.messages.delivery import Delivery
 from claim_check.settings import ConsumerSettings, IngestSettings
 from claim_check.testing.ledger import InMemoryLedger
-from claim_check_ops.cli import app
 from claim_check_ops.cli import verify as command
 from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
@@ -26,6 +24,7 @@ from claim_check_ops.operations.verify import plan as planning
 from claim_check_ops.operations.verify.checks import Check, NotTested, Steps, run
 from claim_check_ops.operations.verify.consumers import ConsumerTest, accepted_event, fields_matching
 from claim_check_ops.shell import aws
+from tests.support.cli import run_cli
 from tests.support.ingest_world import BUCKET, SETTINGS, TOMBSTONE_SECONDS, IngestWorld
 from tests.support.status_world import QUIET_ALARM, TOPIC, VARIABLES, Command
 
@@ -54,12 +53,12 @@ def test_interrupted_verify_still_cleans_up(number: signal.Signals, monkeypatch:
     monkeypatch.setattr(
         command, "shared", lambda: SimpleNamespace(sqs=SimpleNamespace(meta=SimpleNamespace(endpoint_url="")))
     )
-    done = CliRunner().invoke(app, ["verify", "Orders"])
+    done = run_cli("verify", "Orders")
     assert done.exit_code == 1
     assert "0 of 1 check passed" in done.stdout
     assert "Not deleted: asked to clean up" in done.stdout
     assert done.stdout.splitlines()[-1].startswith("Interrupted.")
-    done = CliRunner().invoke(app, ["verify", "Orders", "--json"])
+    done = run_cli("verify", "Orders", "--json")
     assert (done.exit_code, "Interrupted." in done.stdout, "Interrupted." in done.stderr) == (1, False, True)
 
 
@@ -123,7 +122,7 @@ def test_scheduled_rule_that_is_named_like_a_subscription_is_not_tested(monkeypa
     monkeypatch.setattr(aws, "client", lambda _: events)
     monkeypatch.setattr(aws, "listed", lambda _client, _operation, field, **_: listings.get(field, []))
     monkeypatch.setattr(command, "shared", lambda: SimpleNamespace(sqs=sqs))
-    done = CliRunner().invoke(app, ["verify", "Orders"], catch_exceptions=False)
+    done = run_cli("verify", "Orders")
     assert "Not tested: SubscriptionRenewalRule" in done.stdout
 
 

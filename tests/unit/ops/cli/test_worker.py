@@ -16,15 +16,14 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.errors import InvalidSetting, ReceiveRefused
-from claim_check_ops.cli import app
 from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.inventory import DeployedFunction
 from claim_check_ops.shell import process
 from claim_check_ops.shell.signals import terminable_pools
+from tests.support.cli import run_cli
 
 ENVIRONMENT = {
     "CLAIM_CHECK_CONSUMER": "c",
@@ -40,9 +39,7 @@ HANDLER = ["--handler", "claim_check_examples.documents:handle"]
 def run(*options: str, environment: dict[str, str] | None = None) -> tuple[int, str]:
     """Exit code and output."""
     wanted = ENVIRONMENT if environment is None else environment
-    absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
-    result = CliRunner().invoke(app, ["worker", *options], env={**absent, **wanted})
-    assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
+    result = run_cli("worker", *options, settings=wanted)
     return result.exit_code, result.output
 
 
@@ -177,7 +174,7 @@ def inherit(monkeypatch, variables, observe):
     seen = []
     monkeypatch.setattr("claim_check.worker.wiring.worker", lambda *_, **__: seen.append(observe()) or Fake(id))
     with patch.dict(os.environ, {"COLOR": "shell", "AWS_DEFAULT_REGION": "us-east-1"}, clear=True):
-        result = CliRunner().invoke(app, ["worker", *HANDLER, "--consumer", "Shop/scans"])
+        result = run_cli("worker", *HANDLER, "--consumer", "Shop/scans")
     time.tzset()
     assert result.exit_code == 0, result.output
     return result, seen[0]

@@ -11,11 +11,10 @@ from unittest.mock import patch
 import boto3
 import pytest
 import urllib3
-from typer.testing import CliRunner
 
 from claim_check.aws.session import shared
-from claim_check_ops.cli import app
 from claim_check_ops.local.running import announce
+from tests.support.cli import run_cli
 from tests.support.scripted_aws import scripted_aws
 from tests.support.status_world import VARIABLES
 from tests.unit.ops.shell.test_aws_session import empty_account, every_command
@@ -56,7 +55,7 @@ def aws(monkeypatch, tmp_path):
 
 
 def run(line, **variables):
-    return CliRunner().invoke(app, shlex.split(line), env=variables, catch_exceptions=False)
+    return run_cli(*shlex.split(line), env=variables)
 
 
 def signers(requests):

@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from rich.filesize import decimal
 from typer import BadParameter
 from typer.main import get_command
-from typer.testing import CliRunner
 
 from claim_check_ops.cli import app
 from claim_check_ops.shell.options import (
@@ -20,6 +19,7 @@ from claim_check_ops.shell.options import (
     parse_whole_seconds,
 )
 from claim_check_ops.shell.text import format_duration
+from tests.support.cli import run_cli
 
 
 @pytest.mark.parametrize(
@@ -144,13 +144,13 @@ def test_pipeline_option_is_an_alias_of_consumer() -> None:
 def test_the_pipeline_option_is_rejected_when_empty_or_combined_with_the_consumer_option(
     arguments: list[str], says: str
 ) -> None:
-    result = CliRunner().invoke(app, ["inbox", "list", *arguments], env={"COLUMNS": "200"})
+    result = run_cli("inbox", "list", *arguments, env={"COLUMNS": "200"})
     assert (result.exit_code, says in result.stderr) == (2, True)
 
 
 def test_plan_accepts_durations_with_units() -> None:
     def plan(seconds: str, days: str):
-        return CliRunner().invoke(app, ["plan", "--rate", "1", "--seconds", seconds, "--retention-days", days])
+        return run_cli("plan", "--rate", "1", "--seconds", seconds, "--retention-days", days)
 
     assert plan("2 min", "40 days").stdout == plan("120", "40").stdout != plan("1", "40").stdout
     assert (plan("1 h", "40").exit_code, plan("1", "0").exit_code) == (2, 2)

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 import typer
 from botocore.client import BaseClient
-from typer.testing import CliRunner
 
 from claim_check_ops.__main__ import main
 from claim_check_ops.cli import app
 from claim_check_ops.cli.interruptions import ADVICE
 from claim_check_ops.local import CdkCliError, cdk_cli
+from tests.support.cli import run_cli
 from tests.support.scripted_aws import scripted_aws
 
 # --- Installation -----------------------------------------------------------------------------------------------------
@@ -30,7 +30,7 @@ def test_cli_says_to_install_the_cli_extra_if_it_is_missing(monkeypatch: pytest.
 def test_version_option_prints_a_version_that_is_in_the_changelog() -> None:
     changelog = (Path(__file__).parents[4] / "CHANGELOG.md").read_text(encoding="utf-8")
     assert f"## {version('claim-check-sqs')}\n" in changelog
-    assert CliRunner().invoke(app, ["--version"]).stdout == f"claim-check-sqs {version('claim-check-sqs')}\n"
+    assert run_cli("--version").stdout == f"claim-check-sqs {version('claim-check-sqs')}\n"
 
 
 def test_cdk_cli_falls_back_to_npx_if_it_is_not_installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -46,7 +46,7 @@ def test_cdk_cli_falls_back_to_npx_if_it_is_not_installed(tmp_path: Path, monkey
 
 
 def help_of(words):
-    return CliRunner().invoke(app, [*words.split(), "--help"], env={"COLUMNS": "200"}).output
+    return run_cli(*words.split(), "--help", env={"COLUMNS": "200"}).output
 
 
 def commands_of(command, words=()):
@@ -96,7 +96,7 @@ def interrupted(monkeypatch, tmp_path):
         raise KeyboardInterrupt
 
     def run(words):
-        done = CliRunner().invoke(app, words.split(), prog_name="python -m claim_check_ops")
+        done = run_cli(*words.split(), prog_name="python -m claim_check_ops")
         assert (done.exit_code, done.stdout) == (130, "")
         return done.stderr.strip()
 

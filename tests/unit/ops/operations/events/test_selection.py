@@ -7,19 +7,18 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.inbox import InboxRow
 from claim_check.inbox.rows import REPLACING
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
 from claim_check.messages.envelope_codec import encode
-from claim_check_ops.cli import app
 from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
 from claim_check_ops.operations.events.lookup import find, find_completed
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import aws
+from tests.support.cli import run_cli
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld
 from tests.support.harness import documents
@@ -188,7 +187,7 @@ def test_a_stale_sqs_message_count_does_not_fail_a_redrive(command, monkeypatch)
 )
 def test_an_empty_or_conflicting_selection_option_is_rejected(arguments, words, monkeypatch):
     monkeypatch.setattr(aws, "client", lambda _: pytest.fail("it must be refused before AWS is called"))
-    result = CliRunner().invoke(app, shlex.split(arguments), env={"COLUMNS": "200"})
+    result = run_cli(*shlex.split(arguments), env={"COLUMNS": "200"})
     assert (result.exit_code, words in result.output) == (2, True), result.output
 
 
@@ -250,7 +249,7 @@ def server(monkeypatch):
 
 
 def run(*words):
-    return CliRunner().invoke(app, words, env={"COLUMNS": "200"}, catch_exceptions=False)
+    return run_cli(*words, env={"COLUMNS": "200"})
 
 
 @pytest.mark.parametrize("address, fix", [("s3://drops/acme/", "pass --prefix acme/"), ("s3://drops", "leave it out")])
