@@ -26,33 +26,7 @@ SECRET: Final = "local-postgres"  # noqa: S105 - the name of a secret, not its v
 CONTEXT: Final = {"claim-check:database-secret": SECRET}
 """The CDK context that makes every `PostgresStore` use the local database."""
 
-
-# The launcher stops the server when its stdin pipe closes, so the server stops even if the parent is killed.
-_LAUNCHER: Final = r"""
-import os, shutil, subprocess, sys
-programs, folder, user, address, port = sys.argv[1:]
-data = os.path.join(folder, "data")
-
-def run(program, *arguments):
-    command = [os.path.join(programs, program), "--pgdata", data, *arguments]
-    subprocess.run(command, user=user or None, cwd=folder, stdin=subprocess.DEVNULL, stdout=sys.stderr, check=True)
-
-run("initdb", "--auth=trust", "--encoding=utf8", "--username=postgres", "--no-sync")
-with open(os.path.join(data, "postgresql.conf"), "a") as settings:
-    settings.write(f"listen_addresses = '{address}'\nport = {port}\nunix_socket_directories = '{folder}'\n")
-    settings.write("timezone = 'UTC'\n")  # as on RDS, and in the emulator's functions
-log = os.path.join(data, "log")
-try:
-    run("pg_ctl", "start", "--wait", "--log", log)
-except subprocess.CalledProcessError:
-    sys.exit(open(log, errors="replace").read())
-try:
-    os.write(sys.stdout.fileno(), b"started\n")
-    sys.stdin.read()
-finally:
-    run("pg_ctl", "stop", "--wait", "--mode=immediate")
-    shutil.rmtree(folder)
-"""
+_LAUNCHER: Final = Path(__file__).with_name("postgres_launcher.py")
 
 
 class EmbeddedPostgres:
@@ -73,7 +47,7 @@ class EmbeddedPostgres:
         log = self._folder / "launcher.log"
         with log.open("wb") as errors:
             self._process = subprocess.Popen(  # noqa: S603 - trusted command
-                [sys.executable, "-I", "-c", _LAUNCHER, *arguments],
+                [sys.executable, "-I", _LAUNCHER, *arguments],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=errors,

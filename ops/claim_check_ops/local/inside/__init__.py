@@ -1,4 +1,5 @@
-"""Patches that run inside the emulator's process. `claim_check_ops.local.server` applies them.
+"""Scripts and patches that run in the emulator's processes. Start at `launcher`, which applies the patches.
 
-These modules may import only the standard library. They must not import each other.
+The emulator's environment has only the standard library, boto3, and MiniStack, so these modules can't import the rest
+of the project. The scripts run without this folder on ``sys.path``, where its modules could hide a function's own.
 """

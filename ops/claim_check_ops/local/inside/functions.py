@@ -3,6 +3,7 @@
 # ruff: noqa: SLF001 - MiniStack has neither types nor hooks, and its version is pinned
 
 import threading
+from pathlib import Path
 from typing import Any, Final
 
 _INIT_SECONDS: Final = 10
@@ -67,26 +68,6 @@ def report_failed_starts(runtime: Any) -> None:
     runtime.Worker.invoke = invoke_or_report
 
 
-# With empty input, pdb would exit without an explanation.
-_PREPARE: Final = """
-import os, sys
-
-def reject_breakpoint(*arguments, **options):
-    if os.environ.get("PYTHONBREAKPOINT"):
-        return sys.__breakpointhook__(*arguments, **options)
-    raise RuntimeError(
-        "breakpoint() needs a terminal, and functions on the emulator have none. "
-        "Fix: call the handler with claim_check.testing.run in a test, and run that with pytest."
-    )
-
-# Without a source file, it doesn't count as the application's code, so the failure names the handler's line.
-reject_breakpoint.__code__ = reject_breakpoint.__code__.replace(co_filename="<emulator>")
-sys.breakpointhook = reject_breakpoint
-if __name__ == "__main__":
-    invocations = os.fdopen(os.dup(0))
-    with open(os.devnull) as empty:
-        os.dup2(empty.fileno(), 0)
-"""
 _STREAM_CHANGES: Final = {
     "sys.stdin.readline()": "invocations.readline()",
     "\nrun()\n": '\nif __name__ == "__main__":\n    run()\n',  # multiprocessing imports the script in its processes
@@ -98,7 +79,7 @@ def empty_standard_input(runtime: Any) -> None:
 
     Unpatched, that pipe is standard input, so code that reads it, as a debugger does, waits until the timeout.
     """
-    _edit_script(runtime, _PREPARE, _STREAM_CHANGES)
+    _edit_script(runtime, _source_of("standard_input.py"), _STREAM_CHANGES)
 
 
 def name_the_handler(runtime: Any) -> None:
@@ -107,8 +88,18 @@ def name_the_handler(runtime: Any) -> None:
     _edit_script(runtime, "", {update: update + '    os.environ["_HANDLER"] = f"{module_name}.{handler_name}"\n'})
 
 
+def capture_logs(runtime: Any) -> None:
+    """Set up logging in each function, and wait longer than 5 ms for its last lines, which a busy machine delays."""
+    _edit_script(runtime, _source_of("handler_logging.py"), {})
+    runtime.Worker._drain_stderr_bounded.__defaults__ = (0.25, 0.05, 2.0)
+
+
+def _source_of(name: str) -> str:
+    return Path(__file__).with_name(name).read_text(encoding="utf-8")
+
+
 def _edit_script(runtime: Any, start: str, changes: dict[str, str]) -> None:
-    """Edit the script that runs each function."""
+    """Edit the script that runs each function, and put ``start`` before it."""
     script = runtime._PYTHON_WORKER_SCRIPT
     for old, new in changes.items():
         if old not in script:
