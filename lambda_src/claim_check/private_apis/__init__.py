@@ -11,7 +11,7 @@ If a new release of Python or of a dependency breaks something, look here first.
     log_keys            The attributes of Powertools' log formatter          handler.libraries
     orm_internals       Django's connections, and SQLAlchemy's sessions      handler.orms, sql.sqlalchemy_sessions
     psycopg_statements  Connection._start_query, and the frames above it     sql.handler_connection
-    botocore_fixes      botocore's pools, parsers, loaders, and credentials  aws
+    botocore_fixes      botocore's pools, parsers, and credentials           aws
     credential_errors   The frames and the wording of botocore's errors      aws, and whatever publishes
 
 Two guards also recognize other libraries' modules by name: `handler.decorated_writes` and `handler.tasks.started_work`.

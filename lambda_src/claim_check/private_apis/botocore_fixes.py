@@ -6,15 +6,12 @@ Lambda can update botocore without a deployment, so each use of a private attrib
 import json
 import re
 import threading
-from contextlib import suppress
 from functools import cache, partial
 from http import HTTPStatus
-from pathlib import Path
 from typing import Any, Final
 
 from botocore import awsrequest
-from botocore.exceptions import DataNotFoundError, HTTPClientError
-from botocore.loaders import Loader, instance_cache
+from botocore.exceptions import HTTPClientError
 from botocore.parsers import ResponseParserFactory
 from urllib3 import PoolManager
 
@@ -193,67 +190,3 @@ def only_mirrors_environment(session: Any) -> bool:
     core = session._session  # noqa: SLF001 - boto3 doesn't say which values were passed to it
     method = getattr(core._credentials, "method", None)  # noqa: SLF001 - the public method would resolve them
     return method in _FOUND_CREDENTIALS and not core.instance_variables()
-
-
-# --- The cold start --------------------------------------------------------------------------------------------------
-
-
-def read_ca_bundle_once(client: Any) -> None:
-    """Make a new client's connections reuse the certificates already loaded into their shared TLS context.
-
-    botocore would load the bundle again for each connection, which is slower than the handshake. It still decides what
-    to trust and verify.
-    """
-    with suppress(AttributeError, LookupError, TypeError):
-        http_session = client._endpoint.http_session  # noqa: SLF001 - botocore has no setting for it
-        _skip_repeated_loads(http_session._manager.connection_pool_kw["ssl_context"])  # noqa: SLF001 - no public API
-        new_context = http_session._get_ssl_context  # noqa: SLF001 - each proxy gets its own context
-
-        def new_proxy_context(*arguments: object, **options: object) -> object:
-            context = new_context(*arguments, **options)
-            _skip_repeated_loads(context)
-            return context
-
-        http_session._get_ssl_context = new_proxy_context  # noqa: SLF001 - no public API
-
-
-def _skip_repeated_loads(context: Any) -> None:
-    load = context.load_verify_locations
-    loaded_versions: set[object] = set()
-    lock = PerProcess(threading.Lock)
-
-    def load_if_changed(cafile: str | None = None, *other_sources: object, **options: object) -> None:
-        if not cafile or any(other_sources) or options:
-            load(cafile, *other_sources, **options)
-            return
-        status = Path(cafile).stat()
-        version = (cafile, status.st_ino, status.st_size, status.st_ctime_ns, status.st_mtime_ns)
-        with lock.get():
-            if version not in loaded_versions:  # the bundle can be replaced while a worker is running
-                load(cafile)
-                loaded_versions.add(version)
-
-    context.load_verify_locations = load_if_changed
-
-
-class ServiceModels(Loader):
-    """A loader that scans botocore's 400+ service folders only if a model isn't found, rather than on every load."""
-
-    def __init__(self, search_paths: list[str]) -> None:
-        super().__init__(extra_search_paths=search_paths, include_default_search_paths=False)
-
-    @instance_cache
-    def load_service_model(self, service_name: str, type_name: str, api_version: str | None = None) -> Any:
-        try:
-            return _OneService(service_name, self.search_paths).load_service_model(service_name, type_name, api_version)
-        except DataNotFoundError:
-            return super().load_service_model(service_name, type_name, api_version)
-
-
-class _OneService(Loader):
-    def __init__(self, name: str, search_paths: list[str]) -> None:
-        super().__init__(extra_search_paths=search_paths, include_default_search_paths=False)
-        self._name = name
-
-    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002 - botocore's signature
-        return [self._name]

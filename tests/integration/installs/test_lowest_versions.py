@@ -21,7 +21,6 @@ TEST_TOOLS = ("hypothesis", "pytest", "pytest-timeout", "sqlalchemy", "trustme")
 APPS = ("ops/claim_check_ops/project", "docs/examples/company", "docs/examples/ingest", "docs/examples/outbox")
 ACCOUNT = {"CDK_DEFAULT_ACCOUNT": "000000000000", "CDK_DEFAULT_REGION": "us-east-1"}
 LIBRARY_TESTS = (
-    "private_apis/test_ca_bundle.py",
     "aws/test_requests.py",
     "dynamodb/test_client.py",
     "aws/test_forks.py",
