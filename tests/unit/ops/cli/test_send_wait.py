@@ -1,23 +1,21 @@
 """``claim-check send --wait``: which consumer it waits for, what it prints, and its exit codes."""
 
 import json
-import os
 import re
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
-from typer.testing import CliRunner
 
 from claim_check.errors import PermanentError, PublishError, ReadRefused, Unavailable
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.settings import SUBSCRIPTIONS_OUTPUT, ConsumerSettings, ProducerSettings
 from claim_check.spec.backoff import Backoff
 from claim_check.spec.state_settings import StateSettings
-from claim_check_ops.cli import app
 from claim_check_ops.discovery.inventory import DeployedFunction, Inventory
 from claim_check_ops.discovery.start_check import CannotStart, StartCheck
+from tests.support.cli import run_cli
 from tests.support.harness import BUCKET, CONSUMER, Fakes
 from tests.support.producers import make_producer
 
@@ -88,11 +86,8 @@ class Command:
 
     def run(self, *arguments, variables=None):
         """Run it, by default with the variables of a producer."""
-        absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
-        environment = absent | (producer_variables(QUEUE) if variables is None else variables)
-        result = CliRunner().invoke(app, ["send", *WHO, *arguments], env=environment)
-        assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
-        return result
+        settings = producer_variables(QUEUE) if variables is None else variables
+        return run_cli("send", *WHO, *arguments, settings=settings)
 
 
 @pytest.fixture
@@ -147,7 +142,7 @@ def send_failing_file(command, *options, **changes):
 
 
 RUNNING = {"state": "IN_PROGRESS", "attempts": 2, "lease_until": 1e10}
-KEY_ERROR = r"KeyError at test_outcomes\.py:\d+"
+KEY_ERROR = r"KeyError at test_send_wait\.py:\d+"
 
 
 @pytest.mark.parametrize(
