@@ -1,19 +1,23 @@
-"""Adds the events of one call of ``stage`` or ``stage_many`` to a transaction, and decides what a repeat means.
+"""Adds the events of one call of ``stage`` or ``stage_many`` to a transaction.
 
-==========================================  ==============================================
-The event has a stored row, and is staged   Result if the content is equal
-==========================================  ==============================================
-In ``outbox.transaction()``                 The block runs on. See `outbox.requests`
-By a handler, under a derived ID            It's skipped
-By a handler, in an operator's rerun        It's skipped
-In any other way                            `AlreadyStaged`
-==========================================  ==============================================
+An event is a *repeat* if the outbox already has a row under its ID. `Adding` decides what that means:
+
+==============================================  ==============================================
+The repeat                                      Result
+==============================================  ==============================================
+Has other content                               `Conflict`
+Is a handler's, under a derived ID              It's skipped
+Is a handler's, in an operator's rerun          It's skipped
+Is any other                                    `AlreadyStaged`
+==============================================  ==============================================
+
+``outbox.transaction()`` puts that decision off until its block ends. See `outbox.requests`.
 """
 
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Final, NoReturn
 
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, Unavailable
@@ -21,7 +25,6 @@ from claim_check.handler.unit_of_work import UnitOfWork, refuse
 from claim_check.messages.event import Event
 from claim_check.messages.models import IncompleteModel
 from claim_check.messages.payload_kinds import Claim, Inline
-from claim_check.outbox.requests import Compared, Request
 from claim_check.outbox.rows import BulkStagingStore, OutboxRow, StagingStore, staged_before, stored_under
 from claim_check.payloads.objects import UploadUnconfirmed
 from claim_check.publish.preparation import Prepared
@@ -77,6 +80,30 @@ class Entry:
     """The caller's object. ``event`` is a new copy on each call if it has inherited a field."""
 
 
+class StagedSoFar:
+    """What the outbox remembers about a transaction from one call to the next.
+
+    Attributes:
+        added: The table and the key of each added row that must be unique.
+    """
+
+    def __init__(self) -> None:
+        self.added: set[tuple[str, str]] = set()
+        self._reserved: set[tuple[str, str]] = set()
+        self._lock = threading.Lock()
+
+    def reserve(self, place: tuple[str, str]) -> bool:
+        """Note that a call is adding a row, and return False if one already is."""
+        with self._lock:
+            is_free = place not in self._reserved
+            self._reserved.add(place)
+            return is_free
+
+    def release(self, places: set[tuple[str, str]]) -> None:
+        with self._lock:
+            self._reserved -= places
+
+
 @dataclass(kw_only=True)
 class Adding:
     """One call's work in a handler's transaction, or in an application's own, where ``unit`` is None."""
@@ -89,6 +116,7 @@ class Adding:
     store: StagingStore
     joined: object
     unit: UnitOfWork | None
+    so_far: StagedSoFar
     telemetry: Telemetry
     _repeats: list[AlreadyStaged] = field(default_factory=list)
     _has_added: bool = False
@@ -121,7 +149,7 @@ class Adding:
         """Store an event's payload, and return the row to add, or None if the event is skipped."""
         stored = self._stored(entry)
         if stored is not None and not self._skips_repeat(entry):
-            raise staged_before(stored, self.producer.fingerprint(entry.event))
+            raise staged_before(stored, self.producer.fingerprint(entry.event))  # without an upload
         prepared = self.producer.prepare(entry.event, trace_header=self.trace_header)  # the handler may save its claim
         row = self.row_of(entry.event, prepared)
         if stored is None:
@@ -129,13 +157,13 @@ class Adding:
         self._meet_repeat(entry, row, staged_before(stored, row.fingerprint))
         return staged_as(stored, prepared), None
 
-    def _skips_repeat(self, entry: Entry) -> bool:
-        return entry.is_derived or (self.unit is not None and self.unit.call is not None and self.unit.call.is_rerun)
-
     def _meet_repeat(self, entry: Entry, row: OutboxRow, error: AlreadyStaged | Conflict) -> None:
         if isinstance(error, Conflict) or not self._skips_repeat(entry):
             raise error
         self.telemetry.log("info", "staged before", **row.log_fields)
+
+    def _skips_repeat(self, entry: Entry) -> bool:
+        return entry.is_derived or (self.unit is not None and self.unit.call is not None and self.unit.call.is_rerun)
 
     def _must_be_unique(self, entry: Entry) -> bool:
         """Whether it's a mistake to stage this event twice in one transaction, rather than a repeat to catch."""
@@ -169,29 +197,25 @@ class Adding:
 
     def _note_added(self, entry: Entry, row: OutboxRow) -> None:
         self._has_added = True
-        if self.unit is not None and self._must_be_unique(entry):
-            self.unit.attachment(_OwnRows).added.add((self.store.name, row.key))
+        if self._must_be_unique(entry):
+            self.so_far.added.add((self.store.name, row.key))
         self.telemetry.log("debug", "staged", **row.log_fields)
 
     @contextmanager
     def _each_only_once(self) -> Iterator[None]:
         """Raise for an event that must be unique, if the transaction has its row, or another thread is adding it."""
-        if self.unit is None:
-            yield
-            return
-        own = self.unit.attachment(_OwnRows)
         reserved: set[tuple[str, str]] = set()
         try:
             for entry in filter(self._must_be_unique, self.entries):
                 place = (self.store.name, entry.keys[0])
-                if not own.reserve(place):
+                if not self.so_far.reserve(place):
                     self._reject_second(entry)
                 reserved.add(place)
-                if place in own.added and self._is_still_there(entry):
+                if place in self.so_far.added and self._is_still_there(entry):
                     self._reject_second(entry)
             yield
         finally:
-            own.release(reserved)
+            self.so_far.release(reserved)
 
     def _reject_second(self, entry: Entry) -> NoReturn:
         if entry.is_derived:  # a loop that catches this would send only its first event
@@ -232,77 +256,6 @@ class Adding:
         return self.unit.outages.watching("outbox.stage()", subject, Unavailable, UploadUnconfirmed, invites_retry=True)
 
 
-class AddingToRequest(Adding):
-    """One call's work in ``outbox.transaction()``, where a repeat raises nothing and uploads nothing."""
-
-    unit: UnitOfWork
-
-    @property
-    def request(self) -> Request:
-        return self.unit.attachment(Request)
-
-    def _prepare(self, entry: Entry) -> tuple[Staged, OutboxRow | None]:
-        """Read the event's row only if that's needed now. `Request` reads the others together, when the block ends."""
-        event = entry.event
-        if self.store.takes_locks or event.message_id is None:  # `Staged` would need the stored row's ID
-            self._stored(entry)
-        prepared = self.producer.prepare(
-            event,
-            trace_header=self.trace_header,
-            may_upload=lambda: self._stored(entry) is None and not self.request.is_repeat,
-        )
-        stored = stored_under(entry.keys, self._rows or {})
-        if stored is not None or self.request.is_repeat:
-            return self._skip(entry, prepared, stored), None
-        row = self.row_of(event, prepared)
-        return staged_as(row, prepared), row
-
-    def _skip(self, entry: Entry, prepared: Prepared, stored: OutboxRow | None) -> Staged:
-        """Note an event of a transaction that won't commit, and return its stored ID and object.
-
-        A row doesn't say whether its object is compressed, but the claim opens either way.
-        """
-        envelope = prepared.envelope
-        self._note(entry, envelope.message_id, envelope.fingerprint, stored)
-        payload = prepared.payload
-        if isinstance(payload, Claim) and stored and stored.payload_bucket and stored.payload_key:
-            payload = replace(
-                payload, bucket=stored.payload_bucket, key=stored.payload_key, version_id=stored.payload_version
-            )
-        return Staged(
-            message_id=stored.message_id if stored else envelope.message_id,
-            idempotency_key=envelope.idempotency_key,
-            destination=self.destination,
-            payload=payload,
-        )
-
-    def _meet_repeat(self, entry: Entry, row: OutboxRow, error: AlreadyStaged | Conflict) -> None:  # noqa: ARG002 - the end decides
-        """Note an event that a rival has committed since the read."""
-        self.request.is_repeat = True
-        self._note(entry, row.message_id, row.fingerprint, None)
-
-    def _must_be_unique(self, entry: Entry) -> bool:
-        return bool(entry.keys)
-
-    def _note_added(self, entry: Entry, row: OutboxRow) -> None:
-        super()._note_added(entry, row)
-        self._note(entry, row.message_id, row.fingerprint, None)
-
-    def _note(self, entry: Entry, message_id: str, fingerprint: str, stored: OutboxRow | None) -> None:
-        """An event that has neither an ID nor a cause has no keys, and so counts as new."""
-        has_own_id = entry.keys and not entry.is_derived
-        self.request.note(
-            Compared(
-                store=self.store,
-                keys=entry.keys,
-                name=message_id if has_own_id else f"the {entry.event.event_type} without an ID",
-                fingerprint=fingerprint,
-                is_read=self._rows is not None,
-                stored=stored,
-            )
-        )
-
-
 @contextmanager
 def logging_refusal(event: Event, telemetry: Telemetry) -> Iterator[None]:
     """Log that S3 or the outbox's table rejected an event, in case the caller mistakes that for a bad event.
@@ -318,25 +271,6 @@ def logging_refusal(event: Event, telemetry: Telemetry) -> Iterator[None]:
             fields = {"messageId": event.message_id, "tenantId": event.tenant_id, "eventType": event.event_type}
             telemetry.log("warning", f"not staged: {code}", **fields)
         raise
-
-
-class _OwnRows:
-    """The table and the key of each row that must be unique, and that a transaction has added or is adding."""
-
-    def __init__(self) -> None:
-        self.added: set[tuple[str, str]] = set()
-        self._reserved: set[tuple[str, str]] = set()
-        self._lock = threading.Lock()
-
-    def reserve(self, place: tuple[str, str]) -> bool:
-        with self._lock:
-            is_free = place not in self._reserved
-            self._reserved.add(place)
-            return is_free
-
-    def release(self, places: set[tuple[str, str]]) -> None:
-        with self._lock:
-            self._reserved -= places
 
 
 def _second_without_id(event: Event, destination: str) -> InvalidEvent:

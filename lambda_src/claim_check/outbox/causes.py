@@ -52,7 +52,7 @@ class Fields(SharedFields, total=False):
 
 
 @dataclass(frozen=True, slots=True)
-class _Cause:
+class Cause:
     """A handled message, with its consumer's service name and its inbox row's key, or an event's outbox row."""
 
     service: str | None
@@ -61,26 +61,22 @@ class _Cause:
     correlation_id: str | None
 
 
-class _FirstEvent:
-    """The cause in ``outbox.transaction()``, once an event with an ID has been staged."""
-
-    cause: _Cause | None = None
-
-
 def derived_id(*, service: str | None, cause_key: str, destination: str, tenant_id: str, event_type: str) -> str:
     return str(uuid5(_NAMESPACE, json.dumps([service, cause_key, destination, tenant_id, event_type])))
 
 
-def completed(item: Any, fields: Mapping[str, Any], destination: str, unit: UnitOfWork | None) -> tuple[Event, bool]:
+def completed(
+    item: Any, fields: Mapping[str, Any], destination: str, unit: UnitOfWork | None, first_event: Cause | None = None
+) -> tuple[Event, bool]:
     """Return the event to stage for an `Event` or a model, and whether its ID was derived.
 
-    ``unit`` is the transaction that it's staged in, or None for an application's own.
+    ``unit`` is the transaction that it's staged in, or None for an application's own. ``first_event`` is the cause in
+    ``outbox.transaction()``, once there is one.
     """
     event = _agreeing(item, fields) if isinstance(item, Event) else _event_of(item, fields, unit)
-    cause = _cause_in(unit)
+    cause = first_event or _message_as_cause(unit)
     added: dict[str, str] = {}
-    follows_cause_in_request = cause is not None and unit is not None and unit.is_standalone
-    if not (event.message_id or event.idempotency_key) and (follows_cause_in_request or not isinstance(item, Event)):
+    if not (event.message_id or event.idempotency_key) and (first_event or not isinstance(item, Event)):
         if cause is None:
             refuse(_needs_id(event, unit), unit)
         added["message_id"] = derived_id(
@@ -97,8 +93,6 @@ def completed(item: Any, fields: Mapping[str, Any], destination: str, unit: Unit
             added["correlation_id"] = inherited
     if added:
         event = _with_fields(event, added)
-    if cause is None and unit is not None and unit.is_standalone:
-        unit.attachment(_FirstEvent).cause = _as_cause(event, destination)
     return event, is_derived
 
 
@@ -143,21 +137,20 @@ def _agreeing(event: Event, fields: Mapping[str, Any]) -> Event:
     return event
 
 
-def _cause_in(unit: UnitOfWork | None) -> _Cause | None:
-    if unit is None or unit.batch_items:  # a load has many transactions, and splits them differently on each attempt
+def _message_as_cause(unit: UnitOfWork | None) -> Cause | None:
+    """A load's batch has no cause, because a load splits its items into batches differently on each attempt."""
+    if unit is None or unit.call is None or unit.batch_items:
         return None
-    if unit.call is None:
-        return unit.attachment(_FirstEvent).cause
     message = unit.call.message
-    return _Cause(unit.call.service, message.effect_token, message.tenant_id, message.correlation_id)
+    return Cause(unit.call.service, message.effect_token, message.tenant_id, message.correlation_id)
 
 
-def _as_cause(event: Event, destination: str) -> _Cause | None:
+def event_as_cause(event: Event, destination: str) -> Cause | None:
     identity = event.idempotency_key or event.message_id
     if identity is None:
         return None
     key = tables.outbox_key(destination=destination, tenant_id=event.tenant_id, id_hash=object_keys.id_hash(identity))
-    return _Cause(None, key, event.tenant_id, event.correlation_id)
+    return Cause(None, key, event.tenant_id, event.correlation_id)
 
 
 def _needs_id(event: Event, unit: UnitOfWork | None) -> InvalidEvent:
@@ -175,7 +168,7 @@ def _needs_id(event: Event, unit: UnitOfWork | None) -> InvalidEvent:
     )
 
 
-def _inherited_correlation(cause: _Cause | None, unit: UnitOfWork | None) -> str | None:
+def _inherited_correlation(cause: Cause | None, unit: UnitOfWork | None) -> str | None:
     """The fingerprint doesn't cover this ID, so an event with it is a repeat of the same event without it."""
     inherited = cause.correlation_id if cause else None
     if not inherited and (handled := handled_message(unit)):

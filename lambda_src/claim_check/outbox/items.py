@@ -131,7 +131,7 @@ class OutboxItems(ABC):
         return False
 
     def stage(self, row: OutboxRow, tx: Transaction) -> None:
-        if not unit_of(tx).is_standalone:
+        if not unit_of(tx).is_standalone:  # `AddingToRequest` has already rejected an event that's there
             self._reject_if_pending(row, tx)
         # List the row in its group first: an entry without a row is harmless, but an unlisted row is never sent.
         if row.group_key is not None and row.state != "SCHEDULED":

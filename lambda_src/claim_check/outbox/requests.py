@@ -14,12 +14,16 @@ Tested in tests/stores/test_repeated_requests.py.
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from claim_check.errors import AlreadyStaged, Conflict, Unavailable
 from claim_check.handler.unit_of_work import UnitOfWork
+from claim_check.messages.payload_kinds import Claim
+from claim_check.outbox.adding import Adding, Entry, Staged, StagedSoFar, staged_as
+from claim_check.outbox.causes import Cause
 from claim_check.outbox.rows import OutboxRow, StagingStore, other_content, stored_under
+from claim_check.publish.preparation import Prepared
 
 _REPEATED: Final = (
     "message {}: is already in the outbox, as is every event in this transaction, so nothing was written. "
@@ -33,7 +37,7 @@ _PARTLY_REPEATED: Final = (
 
 
 @dataclass(slots=True, kw_only=True)
-class Compared:
+class _Compared:
     """An event, and the row that an earlier transaction stored for it, as far as that's known."""
 
     store: StagingStore
@@ -44,20 +48,23 @@ class Compared:
     stored: OutboxRow | None = None
 
 
-class Request:
-    """The events that a block has staged.
+class Request(StagedSoFar):
+    """What a block of ``outbox.transaction()`` has staged so far.
 
     Attributes:
-        is_repeat: Whether one of them is known to be stored, so that the transaction won't commit.
+        first_event: Its first event with an ID, which is the cause of the later ones. See `outbox.causes`.
+        is_repeat: Whether one of its events is known to be stored, so that the transaction won't commit.
         is_checked: Whether the block has asked for its verdict, which a later event would make wrong.
     """
 
     def __init__(self) -> None:
+        super().__init__()
+        self.first_event: Cause | None = None
         self.is_repeat = False
         self.is_checked = False
-        self._events: list[Compared] = []
+        self._events: list[_Compared] = []
 
-    def note(self, event: Compared) -> None:
+    def note(self, event: _Compared) -> None:
         self._events.append(event)
         if event.stored is not None:
             self.is_repeat = True
@@ -83,9 +90,9 @@ class Request:
             return Conflict(_PARTLY_REPEATED.format(first, new.name))
         return AlreadyStaged(_REPEATED.format(first))
 
-    def _read(self, events: Iterable[Compared]) -> None:
+    def _read(self, events: Iterable[_Compared]) -> None:
         """Look for the rows that haven't been found yet, with one read for each outbox."""
-        missing: dict[int, list[Compared]] = defaultdict(list)
+        missing: dict[int, list[_Compared]] = defaultdict(list)
         for one in events:
             if one.keys and one.stored is None:
                 missing[id(one.store)].append(one)
@@ -95,6 +102,80 @@ class Request:
                 one.is_read = True
                 one.stored = stored_under(one.keys, rows)
             self.is_repeat |= bool(rows)
+
+
+class AddingToRequest(Adding):
+    """One call's work in ``outbox.transaction()``, where a repeat raises nothing and uploads nothing."""
+
+    so_far: Request
+
+    def _prepare(self, entry: Entry) -> tuple[Staged, OutboxRow | None]:
+        """Read the event's row only if that's needed now. `Request` reads the others together, when the block ends."""
+        event = entry.event
+        if self.store.takes_locks or event.message_id is None:  # `Staged` would need the stored row's ID
+            self._stored(entry)
+        prepared = self.producer.prepare(
+            event,
+            trace_header=self.trace_header,
+            may_upload=lambda: self._stored(entry) is None and not self.so_far.is_repeat,
+        )
+        stored = stored_under(entry.keys, self._rows or {})
+        if stored is not None or self.so_far.is_repeat:
+            return self._skip(entry, prepared, stored), None
+        row = self.row_of(event, prepared)
+        return staged_as(row, prepared), row
+
+    def _skip(self, entry: Entry, prepared: Prepared, stored: OutboxRow | None) -> Staged:
+        """Note an event of a transaction that won't commit, and return its stored ID and object.
+
+        A row doesn't say whether its object is compressed, but the claim opens either way.
+        """
+        envelope = prepared.envelope
+        self._note(entry, envelope.message_id, envelope.fingerprint, stored)
+        payload = prepared.payload
+        if isinstance(payload, Claim) and stored and stored.payload_bucket and stored.payload_key:
+            payload = replace(
+                payload, bucket=stored.payload_bucket, key=stored.payload_key, version_id=stored.payload_version
+            )
+        return Staged(
+            message_id=stored.message_id if stored else envelope.message_id,
+            idempotency_key=envelope.idempotency_key,
+            destination=self.destination,
+            payload=payload,
+        )
+
+    def _meet_repeat(self, entry: Entry, row: OutboxRow, error: AlreadyStaged | Conflict) -> None:  # noqa: ARG002 - the end decides
+        """Note an event that a rival has committed since the read."""
+        self.so_far.is_repeat = True
+        self._note(entry, row.message_id, row.fingerprint, None)
+
+    def _must_be_unique(self, entry: Entry) -> bool:
+        return bool(entry.keys)
+
+    def _note_added(self, entry: Entry, row: OutboxRow) -> None:
+        super()._note_added(entry, row)
+        self._note(entry, row.message_id, row.fingerprint, None)
+
+    def _note(self, entry: Entry, message_id: str, fingerprint: str, stored: OutboxRow | None) -> None:
+        """An event that has neither an ID nor a cause has no keys, and so counts as new."""
+        has_own_id = entry.keys and not entry.is_derived
+        self.so_far.note(
+            _Compared(
+                store=self.store,
+                keys=entry.keys,
+                name=message_id if has_own_id else f"the {entry.event.event_type} without an ID",
+                fingerprint=fingerprint,
+                is_read=self._rows is not None,
+                stored=stored,
+            )
+        )
+
+
+def staged_so_far(unit: UnitOfWork | None) -> StagedSoFar:
+    """Return the outbox's one attachment on a transaction. In an application's own, nothing outlasts a call."""
+    if unit is None:
+        return StagedSoFar()
+    return unit.attachment(Request if unit.is_standalone else StagedSoFar)
 
 
 def check_before_commit(unit: UnitOfWork) -> None:
