@@ -16,7 +16,7 @@ from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.cli.init import PROJECT
 from tests.support.examples import load
 from tests.support.pages import DOCS, ROOT, blocks, prose
-from tests.support.templates import HANDLER, PACKAGE, findings, make_stack, resources, unbundled_stack
+from tests.support.templates import HANDLER, PACKAGE, findings, make_stack, resources
 
 APP_WITH_A_STAGE = """
 import aws_cdk as cdk
@@ -65,7 +65,7 @@ def test_the_stack_test_fails_for_a_finding_that_is_only_a_warning(monkeypatch):
 
 def test_wrapping_a_pipeline_as_default_keeps_its_data_but_renames_every_alarm():
     code = {"handler": HANDLER, "handler_package": PACKAGE, "consumer_name": "Pipeline"}
-    plain, wrapped = unbundled_stack(), unbundled_stack()
+    plain, wrapped = make_stack(bundling=False), make_stack(bundling=False)
     ClaimCheckPipeline(plain, "Pipeline", **code)
     ClaimCheckPipeline(Construct(wrapped, "Pipeline"), "Default", **code)
     before, after = Template.from_stack(plain), Template.from_stack(wrapped)

@@ -24,8 +24,7 @@ from tests.support.templates import (
     acknowledged,
     all_errors_of,
     cfn_at,
-    flags,
-    new_stack,
+    make_stack,
     only,
     pipeline,
     without_function,
@@ -99,7 +98,7 @@ def test_a_construct_that_can_be_copied_imports_only_documented_names(construct)
 
 def test_the_fork_has_the_same_template_and_acknowledgments_as_the_package(fork):
     def built_with(source):
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         key = kms.Alias.from_alias_name(stack, "Key", "alias/company")
         queue = source.MessageQueue(stack, "Queue", encryption_key=key, retention=days(7))
         logs = s3.Bucket(stack, "Logs")
@@ -132,7 +131,7 @@ def test_the_fork_has_the_same_template_and_acknowledgments_as_the_package(fork)
 )
 def test_the_fork_alone_refuses_the_same_retentions_as_the_package(fork, of_queue, of_bucket, override, rule):
     for source in (fork, package):
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         source.PayloadBucket(stack, "Bucket", **of_bucket).retain_for(source.MessageQueue(stack, "Queue", **of_queue))
         if override:
             cfn_at(stack, override[0]).add_property_override(*override[1:])
@@ -140,12 +139,12 @@ def test_the_fork_alone_refuses_the_same_retentions_as_the_package(fork, of_queu
 
 
 def test_the_fork_alone_refuses_a_short_expiration_and_an_edit_that_outlasts_it(fork):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     fork.PayloadBucket(stack, "Bucket", expiration=days(38)).retain_for(fork.MessageQueue(stack, "Queue"))
     with pytest.raises(RuntimeError, match="expiration = 38 d: must be at least 39 d"):
         Template.from_stack(stack)
 
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     queue = edited(fork.MessageQueue, "retention_period=self._retention", "retention_period=Duration.days(14)")
     fork.PayloadBucket(stack, "Bucket").retain_for(queue(stack, "Queue"))
     assert rules_broken_in(stack) == {"payload-retention"}
@@ -153,7 +152,7 @@ def test_the_fork_alone_refuses_a_short_expiration_and_an_edit_that_outlasts_it(
 
 def test_the_fork_and_the_package_compute_one_retention_from_all_their_queues_and_archives(fork):
     def built_with(source):
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         bucket = source.PayloadBucket(stack, "Bucket")
         queue = source.MessageQueue(stack, "Queue", function_timeout=TIMEOUT)
         pipeline(stack, queue=queue, bucket=bucket)
@@ -169,7 +168,7 @@ def test_the_fork_and_the_package_compute_one_retention_from_all_their_queues_an
 
 
 def test_the_packages_rules_check_a_fork_in_the_same_app(fork):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     bucket = edited(fork.PayloadBucket, "enforce_ssl=True,\n                minimum_tls_version=1.2,", "")(
         stack, "Bucket"
     )
@@ -180,7 +179,7 @@ def test_the_packages_rules_check_a_fork_in_the_same_app(fork):
 
 @pytest.mark.parametrize("retention_days, rules", [(4, set()), (14, {"payload-retention", "row-retention"})])
 def test_a_copied_inbox_is_checked_like_the_original(retention_days, rules):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     inbox = edited(package.InboxTable, "class InboxTable(", "class InboxTable(  # a copy\n")(stack, "Inbox")
     tested = pipeline(stack, inbox=inbox)
     cfn_at(tested.queue, "Queue").add_property_override("MessageRetentionPeriod", retention_days * 86_400)
@@ -190,7 +189,7 @@ def test_a_copied_inbox_is_checked_like_the_original(retention_days, rules):
 @pytest.mark.parametrize("factor, rules", [(2, set()), (0, {"visibility-too-short"})])
 def test_the_visibility_factor_is_changed_in_the_construct_alone(fork, factor, rules):
     queue = edited(fork.MessageQueue, "_VISIBILITY_FACTOR: Final = 6", f"_VISIBILITY_FACTOR: Final = {factor}")
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     tested = pipeline(stack, queue=queue(stack, "Queue", function_timeout=TIMEOUT))
     assert tested.queue.visibility_timeout.to_minutes() == 3 * factor
     assert rules_broken_in(stack) == rules
@@ -208,7 +207,7 @@ def test_constructs_share_their_facts_and_are_checked_in_a_stack_that_was_given_
 
 
 def test_an_error_that_both_the_fork_and_the_package_find_is_printed_once(fork):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     for source in (fork, package):
         source.MessageQueue(stack, source.__name__, visibility_timeout=cdk.Duration.minutes(1))
     for _ in range(2):
@@ -239,7 +238,7 @@ def properties_at(stack, path):
     ],
 )
 def test_an_edit_of_a_queue_arrives_in_the_template(old, new, has_pipeline, where, expected):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     queue = edited(package.MessageQueue, old, new)(stack, "Queue")
     if has_pipeline:
         pipeline(stack, queue=queue)
@@ -263,7 +262,7 @@ def test_an_edit_of_a_queue_arrives_in_the_template(old, new, has_pipeline, wher
     ],
 )
 def test_an_edit_of_a_queue_that_breaks_a_pipeline_is_refused_with_its_cause(old, new, rule, cause):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     pipeline(stack, queue=edited(package.MessageQueue, old, new)(stack, "Queue"))
     errors = all_errors_of(stack)
     assert {found for found, _ in errors} == {rule}
@@ -271,14 +270,14 @@ def test_an_edit_of_a_queue_that_breaks_a_pipeline_is_refused_with_its_cause(old
 
 
 def test_the_fork_alone_refuses_a_name_that_its_dlq_would_reject(fork):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     edited(fork.MessageQueue, "queue_name=name", "queue_name='orders'")(stack, "Queue")
     assert rules_broken_in(stack) == {"dead-letter-queue"}
 
 
 def test_the_advised_receive_count_fits_a_short_retention(fork):
     def errors_with(**count):
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         fork.MessageQueue(stack, "Queue", function_timeout=TIMEOUT, retention=cdk.Duration.hours(1), **count)
         return [text for _, text in all_errors_of(stack)]
 
@@ -288,14 +287,14 @@ def test_the_advised_receive_count_fits_a_short_retention(fork):
 
 @pytest.mark.parametrize("hours, is_advised", [(6, True), (1, False)])
 def test_a_shorter_outage_is_advised_only_if_it_needs_fewer_receives(hours, is_advised):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     queue = package.MessageQueue(stack, "Queue", max_receive_count=5, outage=cdk.Duration.hours(hours))
     pipeline(stack, queue=queue)
     assert ("shorter outage" in str(all_errors_of(stack))) is is_advised
 
 
 def test_a_transition_to_an_archive_is_refused_as_one(fork):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     bucket = fork.PayloadBucket(stack, "Bucket", lifecycle_rules=[s3.LifecycleRule(transitions=GLACIER)])
     bucket.retain_for(fork.MessageQueue(stack, "Queue"))
     with pytest.raises(RuntimeError, match=r"30 d until it archives objects.*Fix: remove the transition"):
@@ -303,7 +302,7 @@ def test_a_transition_to_an_archive_is_refused_as_one(fork):
 
 
 def test_a_pipeline_leaves_a_visibility_timeout_that_was_set_on_the_cloudformation_resource():
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     queue = package.MessageQueue(stack, "Queue")
     cfn_at(queue, "Queue").visibility_timeout = 1800
     pipeline(stack, queue=queue)
@@ -311,7 +310,7 @@ def test_a_pipeline_leaves_a_visibility_timeout_that_was_set_on_the_cloudformati
 
 
 def test_a_pipeline_that_is_given_the_plain_queue_reads_the_current_defaults(fork):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     queue = fork.MessageQueue(stack, "Queue", function_timeout=TIMEOUT)
     variables = without_function(stack, queue=queue.queue).consumer_environment()
     assert (variables["CLAIM_CHECK_VISIBILITY_SECONDS"], variables["CLAIM_CHECK_MAX_RECEIVE_COUNT"]) == (
@@ -322,7 +321,7 @@ def test_a_pipeline_that_is_given_the_plain_queue_reads_the_current_defaults(for
 
 @pytest.mark.parametrize("value, policy, expected", [(False, "retain", False), (True, "destroy", True)])
 def test_an_edit_of_the_inboxs_deletion_protection_arrives_in_the_template(value, policy, expected):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     inbox = edited(package.InboxTable, "deletion_protection=None", f"deletion_protection={value}")(stack, "Inbox")
     without_function(stack, inbox=inbox)
     getattr(cdk.RemovalPolicies.of(inbox), policy)()
@@ -331,7 +330,7 @@ def test_an_edit_of_the_inboxs_deletion_protection_arrives_in_the_template(value
 
 @pytest.mark.parametrize("has_argument", [False, True])
 def test_a_buckets_own_access_logs_arrive_unless_the_argument_would_replace_them(has_argument):
-    stack = new_stack(**flags())
+    stack = make_stack(bundling=False)
     logs = package.AccessLogBucket(stack, "Logs").bucket
     bucket = edited(package.PayloadBucket, "enforce_ssl=True,", "enforce_ssl=True, server_access_logs_prefix='own/',")
     bucket(stack, "Bucket", expiration=days(39), access_logs_bucket=logs if has_argument else None)
@@ -346,7 +345,7 @@ def test_the_last_releases_copies_give_the_same_template_beside_the_package():
     folder = files_of(NEWEST, "constructs") / "constructs" / "claim_check_cdk"
 
     def built_with(queue, bucket, inbox):
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         parts = {"queue": queue(stack, "Queue"), "inbox": inbox(stack, "Inbox"), "bucket": bucket(stack, "Bucket")}
         package.PipelineDashboard(stack, "Dashboard", pipeline=pipeline(stack, **parts))
         return Template.from_stack(stack).to_json()

@@ -12,7 +12,7 @@ from aws_cdk.assertions import Template
 from constructs import IConstruct
 
 from claim_check_cdk import AccessLogBucket, MessageQueue, PayloadBucket, WebhookDelivery
-from tests.support.templates import errors_of, findings, make_stack, new_stack, only, resources
+from tests.support.templates import errors_of, findings, make_stack, only, resources
 
 pytestmark = pytest.mark.slow
 
@@ -48,7 +48,7 @@ DESTROYING: dict[str, RemovalRule] = {
 def test_a_bucket_with_the_destroy_policy_is_emptied_however_the_policy_is_set(
     destroy: RemovalRule, *, with_flags: bool
 ) -> None:
-    stack = make_stack(with_flags=with_flags)
+    stack = make_stack(flags=with_flags)
     destroy(stack, AccessLogBucket(stack, "Logs").bucket)
     for priority in (cdk.AspectPriority.DEFAULT, cdk.AspectPriority.READONLY):
         cdk.Aspects.of(stack).add(Inspection(), priority=priority)
@@ -127,7 +127,7 @@ def test_the_auto_delete_function_gets_the_permissions_boundary_and_passes_cdk_n
     ],
 )
 def test_a_key_must_be_retained_with_a_queue_or_secret(build, kept):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     key = kms.Key(stack, "Key", removal_policy=cdk.RemovalPolicy.DESTROY)
     build(stack, key)
     assert any(f"'{kept}' is retained" in error for error in errors_of(stack, "key-removal"))

@@ -16,7 +16,7 @@ from claim_check_cdk import (
     Reconciler,
     RetentionTerms,
 )
-from tests.support.templates import all_warnings_of, errors_of, new_stack, only, pipeline, without_function
+from tests.support.templates import all_warnings_of, errors_of, make_stack, only, pipeline, without_function
 
 ONE_DAY = cdk.Duration.days(1)
 
@@ -103,7 +103,7 @@ def rule_for_dropped_files(stack):
     ],
 )
 def test_a_rule_that_is_too_short_is_an_error(build):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     build(stack)
     with pytest.raises(RuntimeError, match=r"(?s)at least \d+ d.*claim-check:payload-retention"):
         Template.from_stack(stack)
@@ -111,7 +111,7 @@ def test_a_rule_that_is_too_short_is_an_error(build):
 
 @pytest.mark.parametrize("size, count", [(None, 0), (1_000_000, 1)])
 def test_a_rule_with_a_size_filter_does_not_count_as_expiring_the_payloads(size, count):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     rule = s3.CfnBucket.RuleProperty(
         status="Enabled", prefix="payloads/tenants/", expiration_in_days=90, object_size_greater_than=size
     )
@@ -122,7 +122,7 @@ def test_a_rule_with_a_size_filter_does_not_count_as_expiring_the_payloads(size,
 
 @pytest.mark.parametrize("is_wrapped, prefix", [(False, "payloads/tenants/"), (True, "payloads/")])
 def test_a_plain_bucket_expires_only_the_keys_that_the_library_writes(is_wrapped, prefix):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     bucket = s3.Bucket(stack, "Files")
     without_function(stack, bucket=PayloadBucket(stack, "Payloads", bucket=bucket) if is_wrapped else bucket)
     (rule,) = only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
@@ -161,7 +161,7 @@ def moved_and_expired(stack):
     ],
 )
 def test_large_payloads_move_after_their_first_delivery_if_32_days_remain(arguments, expected):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     without_function(stack, **arguments)
     assert moved_and_expired(stack) == expected
 
@@ -244,20 +244,20 @@ def with_overridden_expiry(_stack, first):
     ],
 )
 def test_the_move_follows_what_the_app_adds_to_the_pipeline(extend, expected):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     extend(stack, without_function(stack))
     assert moved_and_expired(stack) == expected
 
 
 @pytest.mark.parametrize("arguments", [{"cold_storage": False}, {"expiration": days(39)}])
 def test_a_payload_buckets_own_arguments_prevent_the_move(arguments):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     payloads(stack, **arguments)
     assert moved_and_expired(stack) == (39,)
 
 
 def test_the_move_comes_after_a_rule_that_an_override_appends_and_causes_no_finding():
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     own = {"Id": "own", "Status": "Enabled", "Prefix": "reports/", "ExpirationInDays": 1}
     payloads(stack).node.default_child.add_property_override("LifecycleConfiguration.Rules.3", own)
     *_, appended, move = rules_in(stack)
@@ -265,7 +265,7 @@ def test_the_move_comes_after_a_rule_that_an_override_appends_and_causes_no_find
 
 
 def test_a_payload_bucket_that_has_only_a_foreign_reader_asks_for_a_queue():
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     foreign = ForeignMessages(tenant_id="acme", event_type="Sent", buckets=[PayloadBucket(stack, "Payloads").bucket])
     without_function(stack, foreign=foreign)
     with pytest.raises(RuntimeError, match="there is no queue to compute it from"):
@@ -274,7 +274,7 @@ def test_a_payload_bucket_that_has_only_a_foreign_reader_asks_for_a_queue():
 
 def test_turning_the_move_off_updates_a_nested_stack():
     def template_url(**arguments):
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         payloads(cdk.NestedStack(stack, "Nested"), **arguments)
         return only(Template.from_stack(stack), "AWS::CloudFormation::Stack")["TemplateURL"]
 

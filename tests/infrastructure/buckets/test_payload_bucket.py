@@ -24,7 +24,6 @@ from tests.support.templates import (
     broken_rules_of,
     findings,
     make_stack,
-    new_stack,
     resources,
     statements,
 )
@@ -436,7 +435,7 @@ def test_too_short_an_expiration_fails_synthesis_for_an_imported_bucket_too() ->
 
 
 def test_the_rule_for_your_own_bucket_keeps_noncurrent_versions_as_long_as_payloads() -> None:
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     bucket = s3.Bucket(stack, "Own", versioned=True)
     PayloadBucket(stack, "Payloads", bucket=bucket, expiration=cdk.Duration.days(90))
     (properties,) = resources(Template.from_stack(stack), "AWS::S3::Bucket").values()
@@ -459,7 +458,7 @@ def test_bucket_settings_are_rejected_with_an_existing_bucket() -> None:
 
 @pytest.mark.parametrize("with_flags", [True, False])
 def test_log_bucket_payload_bucket_and_reader_can_be_in_separate_stacks(with_flags: bool) -> None:
-    logs_stack = make_stack("Logs", with_flags=with_flags)
+    logs_stack = make_stack("Logs", flags=with_flags)
     app = logs_stack.node.root
     assert isinstance(app, cdk.App)
     payloads_stack, reader_stack = make_stack("Payloads", app=app), make_stack("Reader", app=app)
@@ -564,7 +563,7 @@ def test_an_imported_bucket_can_be_given_its_request_metrics_id() -> None:
 
 @pytest.mark.parametrize("versioned, rules", [(False, {"versioning"}), (True, set())])
 def test_a_lock_retention_is_reported_until_the_bucket_is_versioned(versioned: bool, rules: set[str]) -> None:
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     days = cdk.Duration.days(40)
     lock = s3.ObjectLockRetention.governance(days)
     PayloadBucket(stack, "Payloads", expiration=days, object_lock_retention=lock, versioned=versioned)

@@ -15,11 +15,10 @@ from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, MessageQue
 from tests.support.templates import (
     PACKAGE,
     make_function,
-    new_stack,
+    make_stack,
     notes_of,
     only,
     resources,
-    unbundled_stack,
     warnings_of,
     without_function,
 )
@@ -31,7 +30,7 @@ MAPPING = "AWS::Lambda::EventSourceMapping"
 
 
 def make_pipeline(**options):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     return stack, ClaimCheckPipeline(stack, "Scans", **{"handler": HANDLER, "alarms": False, **options})
 
 
@@ -67,7 +66,7 @@ def test_a_new_library_layer_publishes_a_new_version(monkeypatch):
     def version(digest):
         asset = SimpleNamespace(path=PACKAGE, digest=digest)
         monkeypatch.setattr("claim_check_cdk.functions.library_layer.build_asset", lambda *_, **__: asset)
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         function = make_function(stack, timeout=cdk.Duration.minutes(3), memory_size=512)
         without_function(stack).add_consumer(function.add_alias("live"), library_layer=True)
         return list(resources(Template.from_stack(stack), "AWS::Lambda::Version"))
@@ -128,7 +127,7 @@ def test_the_fix_works_for_a_function_of_the_app():
 
 @pytest.mark.parametrize("fixed", [False, True])
 def test_an_ingest_gets_a_fix_of_its_own(fixed):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     ingest = S3Ingest(stack, "Files", bucket=s3.Bucket(stack, "Drops"), apply_put=HANDLER, apply_delete=HANDLER)
     live = provisioned(ingest.function)
     if fixed:
@@ -175,7 +174,7 @@ def test_what_cannot_take_over_the_mapping_is_rejected():
 
 def test_replacing_the_queue_publishes_new_versions_of_its_consumer_and_its_producer():
     def versions(queue_name):
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         queue = MessageQueue(stack, "Orders", queue_name=queue_name, function_timeout=cdk.Duration.minutes(3))
         pipeline = without_function(stack, handler=HANDLER, queue=queue)
         producer = make_function(stack)

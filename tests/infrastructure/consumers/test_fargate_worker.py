@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from aws_cdk import App, Duration, Size
+from aws_cdk import Duration, Size
 from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_ecs as ecs
@@ -22,11 +22,9 @@ from tests.support.templates import (
     accept,
     errors_of,
     findings,
-    flags,
     imported_vpc,
     make_function,
     make_stack,
-    new_stack,
     only,
     resources,
     warnings_of,
@@ -272,7 +270,7 @@ def test_a_postgres_worker_gets_database_access_and_starts_after_the_migration()
     ids=["in a VPC", "outside a VPC", "replaced by a local database"],
 )
 def test_an_unknown_security_group_is_a_warning_only_if_the_database_is_in_a_vpc(context, in_vpc, warnings):
-    stack = make_stack(app=App(context={**flags(), **context}))
+    stack = make_stack(context=context)
     vpc = imported_vpc(stack)
     store = PostgresStore(secretsmanager.Secret(stack, "Secret"), vpc=vpc if in_vpc else None)
     add_worker(
@@ -319,7 +317,7 @@ def test_a_service_with_auto_scaling_is_rejected_and_left_unchanged():
 
 @pytest.mark.parametrize("enabled, is_consumer, warnings", [(True, False, 1), (False, False, 0), (True, True, 0)])
 def test_a_function_that_takes_the_workers_messages_is_an_error(enabled, is_consumer, warnings):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     pipeline = ClaimCheckPipeline(stack, "Scans", alarms=False)
     add_worker(pipeline, make_service(stack))
     environment = pipeline.consumer_environment() if is_consumer else {}
@@ -334,7 +332,7 @@ def test_a_function_that_takes_the_workers_messages_is_an_error(enabled, is_cons
 @pytest.mark.slow
 def test_a_tasks_memory_can_be_given_in_gigabytes():
     def budget(memory):
-        stack = new_stack()
+        stack = make_stack(flags=False, bundling=False)
         task = ecs.TaskDefinition(
             stack, "Task", compatibility=ecs.Compatibility.FARGATE, cpu="1 vCPU", memory_mib=memory
         )

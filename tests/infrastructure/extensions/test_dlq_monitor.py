@@ -30,11 +30,9 @@ from tests.support.templates import (
     findings,
     imported_queue,
     make_stack,
-    new_stack,
     only,
     resources,
     statements,
-    unbundled_stack,
     without_function,
 )
 
@@ -241,7 +239,7 @@ def test_two_archives_share_a_bucket_each_with_its_own_rule() -> None:
 
 @pytest.mark.parametrize("has_advised_rule", [False, True])
 def test_an_archive_bucket_in_a_shared_stack_needs_a_rule_from_its_owner(has_advised_rule):
-    shared = unbundled_stack()
+    shared = make_stack(bundling=False)
     bucket = s3.Bucket(shared, "Shared", encryption_key=kms.Key(shared, "Key"))
     if has_advised_rule:
         bucket.add_lifecycle_rule(prefix="messages/", expiration=cdk.Duration.days(30))
@@ -250,7 +248,7 @@ def test_an_archive_bucket_in_a_shared_stack_needs_a_rule_from_its_owner(has_adv
 
 
 def test_an_archive_bucket_in_a_shared_stack_gets_rules_for_a_named_dlq():
-    shared = unbundled_stack()
+    shared = make_stack(bundling=False)
     stack = cdk.Stack(shared.node.root, "Service")
     dlq = sqs.Queue(stack, "Dlq", queue_name="failed")
     Parts(stack, queue={"dead_letter_queue": dlq}, archive=ArchiveOptions(bucket=s3.Bucket(shared, "Shared")))
@@ -260,7 +258,7 @@ def test_an_archive_bucket_in_a_shared_stack_gets_rules_for_a_named_dlq():
 
 @pytest.mark.slow
 def test_an_archive_bucket_in_another_stack_gets_rules_if_they_cause_no_cycle():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     nested = cdk.NestedStack(stack, "Nested")
     Parts(stack, archive=ArchiveOptions(bucket=s3.Bucket(nested, "Shared")))
     archive = ArchiveOptions(bucket=s3.Bucket(stack, "Shared"))
@@ -415,7 +413,7 @@ def test_the_monitor_reads_the_inbox_instead_of_a_dlq_when_poison_messages_block
 
 @pytest.mark.slow
 def test_a_monitor_fails_only_if_its_inbox_is_certainly_not_its_consumers():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     right, wrong, unknown = (without_function(stack, name) for name in ("Right", "Wrong", "Unknown"))
     table = dynamodb.Table.from_table_name(stack, "Table", cdk.Fn.import_value("inbox"))
     imported = InboxTable(stack, "Imported", table=table, time_to_live=cdk.Duration.days(39))
@@ -473,7 +471,7 @@ def test_messages_in_an_imported_dlq_are_archived_a_day_before_the_declared_rete
     ids=str,
 )
 def test_an_archive_fails_if_an_imported_dlq_may_delete_messages_first(days, margin, count):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     queue = {name: cdk.Duration.days(number) for name, number in days.items()}
     archive = ArchiveOptions(margin=cdk.Duration.days(margin))
     Parts(stack, queue={"dead_letter_queue": imported_queue(stack), **queue}, archive=archive)
@@ -482,7 +480,7 @@ def test_an_archive_fails_if_an_imported_dlq_may_delete_messages_first(days, mar
 
 @pytest.mark.parametrize("days, count", [(4, 1), (14, 0)])
 def test_an_archive_recognizes_an_import_of_the_apps_own_dlq(days, count):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     dlq = sqs.Queue(stack, "Dlq", retention_period=cdk.Duration.days(days))
     Parts(stack, queue={"dead_letter_queue": sqs.Queue.from_queue_arn(stack, "Imported", dlq.queue_arn)})
     assert len(errors_of(stack, "archive-imported-dlq")) == count
@@ -490,7 +488,7 @@ def test_an_archive_recognizes_an_import_of_the_apps_own_dlq(days, count):
 
 @pytest.mark.slow
 def test_an_archive_accepts_the_dlq_retention_that_the_wrapped_queue_states():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     stated = cdk.Duration.days(14)
     wrapped = MessageQueue(stack, "Wrapped", dead_letter_queue=imported_queue(stack), dead_letter_retention=stated)
     Parts(stack, queue={"queue": wrapped.queue})
@@ -499,7 +497,7 @@ def test_an_archive_accepts_the_dlq_retention_that_the_wrapped_queue_states():
 
 @pytest.mark.slow
 def test_the_archive_of_a_shared_dlq_counts_for_all_of_its_queues():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     dlq = sqs.Queue(stack, "Dlq", retention_period=cdk.Duration.days(14))
     Parts(stack, queue={"dead_letter_queue": dlq})
     other = MessageQueue(stack, "Other", dead_letter_queue=dlq)
@@ -514,7 +512,7 @@ def test_the_archive_of_a_shared_dlq_counts_for_all_of_its_queues():
 
 
 def test_monitors_of_namesakes_in_other_stacks_have_their_own_metrics():
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     services = [
         DlqMonitor(
             stack, name, queue=without_function(make_stack(name, app=stack.node.root)).queue, consumer_name="Tested"

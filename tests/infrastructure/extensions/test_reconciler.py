@@ -31,7 +31,6 @@ from tests.support.templates import (
     make_stack,
     resources,
     statements,
-    unbundled_stack,
     warnings_of,
     with_silent_alarms,
 )
@@ -363,7 +362,7 @@ def test_stacks_with_the_same_name_in_two_accounts_keep_the_same_service_name() 
 
 
 def findings_with_foreign_reader(read_prefix, *, is_listed=False, **options):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     owner = make_pipeline(stack)
     foreign = ForeignMessages(buckets=[owner.bucket.bucket], prefix=read_prefix, any_tenant="{" not in read_prefix)
     reader = make_pipeline(stack, "Reader", foreign=foreign)
@@ -401,7 +400,7 @@ def test_keep_completed_ignores_a_foreign_reader_outside_the_reconcilers_prefix(
 @pytest.mark.partly_slow(keep_every=2)
 @pytest.mark.parametrize("prefix, count", [("payloads/", 1), ("exports/", 0)])
 def test_keep_completed_fails_for_a_reader_through_an_extended_client_bucket(prefix, count):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     owner = make_pipeline(stack)
     days = cdk.Duration.days
     theirs = ExtendedClientBucket(stack, "Theirs", bucket=owner.bucket.bucket, prefix=prefix, expiration=days(39))
@@ -412,7 +411,7 @@ def test_keep_completed_fails_for_a_reader_through_an_extended_client_bucket(pre
 
 @pytest.mark.slow
 def test_outboxes_that_share_a_destination_name_are_told_to_rename_the_destination():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     pipeline = make_pipeline(stack)
     outboxes = [Outbox(stack, name, destinations={"sales": pipeline}) for name in ("Shop", "Billing")]
     with pytest.raises(InvalidSettingsError, match=r"rename a destination .* unsent rows"):

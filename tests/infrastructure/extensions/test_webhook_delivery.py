@@ -28,7 +28,6 @@ from tests.support.templates import (
     only,
     resources,
     statements,
-    unbundled_stack,
 )
 
 
@@ -109,7 +108,7 @@ def test_delays_over_11_hours_are_split_so_that_the_attempts_last_for_their_sum(
 
 
 def test_each_bucket_that_webhooks_cannot_link_to_is_an_error():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     plain, drops = (s3.Bucket(stack, name) for name in ("Plain", "Drops"))
     foreign = ForeignMessages(tenant_id="acme", buckets=[plain, ExtendedClientBucket(stack, "Old")])
     webhooks = WebhookDelivery(stack, "Webhooks", alarms=False, foreign=foreign)
@@ -121,7 +120,7 @@ def test_each_bucket_that_webhooks_cannot_link_to_is_an_error():
 @pytest.mark.slow
 @pytest.mark.parametrize("same_stack", [True, False])
 def test_only_a_key_in_the_same_stack_names_the_role_that_reads_the_secret(same_stack):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     keys = stack if same_stack else make_stack("Keys", app=stack.node.root)
     WebhookDelivery(stack, "Webhooks", alarms=False, encryption_key=kms.Key(keys, "Key"))
     policy = json.dumps(only(Template.from_stack(stack), "AWS::IAM::Policy"))
@@ -130,7 +129,7 @@ def test_only_a_key_in_the_same_stack_names_the_role_that_reads_the_secret(same_
 
 
 def test_a_grant_to_the_pipelines_function_reaches_the_role_that_delivers():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     webhooks = WebhookDelivery(stack, "Webhooks", alarms=False)
     secretsmanager.Secret(stack, "ProxyPassword").grant_read(webhooks.pipeline.function)
     policy = only(Template.from_stack(stack), "AWS::IAM::Policy")
@@ -139,7 +138,7 @@ def test_a_grant_to_the_pipelines_function_reaches_the_role_that_delivers():
 
 @pytest.mark.slow
 def test_another_stacks_key_names_a_precreated_role():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     iam.Role.customize_roles(stack, use_precreated_roles={"Stack/Webhooks/Pipeline/Consumer/Role": "delivers"})
     keys = make_stack("Keys", app=stack.node.root)
     WebhookDelivery(stack, "Webhooks", alarms=False, encryption_key=kms.Key(keys, "Key"))
@@ -148,7 +147,7 @@ def test_another_stacks_key_names_a_precreated_role():
 
 @pytest.mark.slow
 def test_an_import_of_the_pipelines_own_bucket_gets_no_warning():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     own = s3.Bucket(stack, "Own", bucket_name="payloads")
     foreign = ForeignMessages(tenant_id="acme", buckets=[s3.Bucket.from_bucket_name(stack, "Imported", "payloads")])
     WebhookDelivery(stack, "Webhooks", alarms=False, bucket=own, foreign=foreign)

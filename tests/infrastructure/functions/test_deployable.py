@@ -25,7 +25,7 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.base.durations import DAY, HOUR
 from claim_check_cdk.functions import claim_check_function, function_asset
-from tests.support.templates import PROJECT, errors_of, flags, imported_queue, make_stack, resources
+from tests.support.templates import PROJECT, errors_of, imported_queue, make_stack, resources
 
 pytestmark = pytest.mark.slow
 
@@ -129,7 +129,7 @@ def test_an_asset_over_lambdas_size_limit_is_rejected(small_limit):
 
 
 def test_an_oversized_asset_is_only_a_warning_for_the_emulator(small_limit):
-    stack = make_stack(app=cdk.App(context={**flags(), "claim-check:local": "true"}))
+    stack = make_stack(context={"claim-check:local": "true"})
     pipeline(stack, **small_limit)
     Annotations.from_stack(stack).has_warning("*", Match.string_like_regexp("Lambda rejects the function"))
 

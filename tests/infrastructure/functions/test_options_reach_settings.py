@@ -16,7 +16,7 @@ from claim_check import settings
 from claim_check.spec.limits import DAY_SECONDS, GIB, MIB
 from claim_check_cdk.extensions.webhook_delivery import WebhookProps
 from tests.support.simulation.stack import Stack
-from tests.support.templates import HANDLER, PACKAGE, make_function, new_stack, without_function
+from tests.support.templates import HANDLER, PACKAGE, make_function, make_stack, without_function
 
 pytestmark = pytest.mark.slow
 
@@ -123,7 +123,7 @@ FOREIGN = {
 
 @pytest.fixture
 def stack():
-    return new_stack()
+    return make_stack(flags=False, bundling=False)
 
 
 def arguments(table):

@@ -19,7 +19,6 @@ from tests.support.templates import (
     make_function,
     make_stack,
     resources,
-    unbundled_stack,
     warnings_of,
 )
 
@@ -58,7 +57,7 @@ def test_a_pipeline_creates_a_delivery_alarm_for_the_default_bus_and_none_for_a_
 
 @pytest.mark.parametrize("build", [apps.pipeline, apps.ingest])
 def test_the_expiring_alarm_fires_at_half_of_an_imported_dlqs_declared_retention(build: Any) -> None:
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     queue = MessageQueue(
         stack,
         "Queue",

@@ -1,7 +1,7 @@
 """`AlarmTopic` lets CloudWatch alarms publish to it, and requires TLS."""
 
 import pytest
-from aws_cdk import App, Aws, Environment, NestedStack
+from aws_cdk import Aws, Environment, NestedStack
 from aws_cdk import aws_cloudwatch as cloudwatch
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
@@ -172,6 +172,6 @@ def test_require_email_subscribes_every_topic_of_a_stack_to_one_parameter_withou
 
 @pytest.mark.parametrize("emails, is_local", [(["oncall@example.com"], False), ([], True)])
 def test_require_email_asks_for_nothing_if_there_is_an_address_or_on_the_emulator(emails, is_local) -> None:
-    stack = make_stack(app=App(context={"claim-check:local": is_local}))
+    stack = make_stack(flags=False, context={"claim-check:local": is_local})
     AlarmTopic(stack, "Alarms", emails=emails, require_email=True)
     assert "AlarmEmail" not in str(Template.from_stack(stack).to_json())

@@ -22,7 +22,7 @@ from tests.support.templates import HANDLER, PACKAGE, accept, errors_of, resourc
 pytestmark = pytest.mark.slow
 
 
-def new_stack(**context):
+def unacknowledged_stack(**context):
     """The shared helpers acknowledge the finding that these tests are about."""
     return cdk.Stack(cdk.App(context={"aws:cdk:bundling-stacks": [], **context}), "Stack")
 
@@ -52,7 +52,7 @@ def silent(stack):
 
 
 def test_each_construct_without_a_topic_is_an_error_that_can_be_acknowledged():
-    stack = new_stack()
+    stack = unacknowledged_stack()
     standalone(stack)
     assert len(errors_of(stack, "silent-alarms")) == 3
     accept(stack, "silent-alarms")
@@ -60,14 +60,14 @@ def test_each_construct_without_a_topic_is_an_error_that_can_be_acknowledged():
 
 
 def test_with_the_advised_topic_every_alarm_notifies():
-    stack = new_stack()
+    stack = unacknowledged_stack()
     standalone(stack, alarm_topic=topic_in(stack))
     attached(stack, stack.node.find_child("Pipeline"))
     assert silent(stack) == []
 
 
 def test_a_topic_in_another_stack_is_not_inherited():
-    first = new_stack()
+    first = unacknowledged_stack()
     second = cdk.Stack(first.node.root, "Second")
     attached(second, ClaimCheckPipeline(first, "Pipeline", alarm_topic=topic_in(first)))
     assert len(errors_of(second, "silent-alarms")) == 5
@@ -89,12 +89,12 @@ def with_rule(stack):
 
 @pytest.mark.parametrize("build", [without_alarms, with_composite_alarm, with_rule])
 def test_an_app_that_monitors_another_way_needs_no_topic(build):
-    stack = new_stack()
+    stack = unacknowledged_stack()
     build(stack)
     assert errors_of(stack, "silent-alarms") == []
 
 
 def test_the_emulator_needs_no_topic():
-    stack = new_stack(**{"claim-check:local": "true"})
+    stack = unacknowledged_stack(**{"claim-check:local": "true"})
     ClaimCheckPipeline(stack, "Pipeline")
     assert errors_of(stack, "silent-alarms") == []

@@ -26,7 +26,6 @@ from claim_check_cdk import (
 )
 from tests.support.templates import (
     errors_of,
-    flags,
     imported_queue,
     make_function,
     make_stack,
@@ -42,8 +41,7 @@ HANDLER = "claim_check.handlers:consumer"
 
 @pytest.fixture
 def stack():
-    """In an app that builds no assets."""
-    return make_stack(app=cdk.App(context={**flags(), "aws:cdk:bundling-stacks": []}))
+    return make_stack(bundling=False)
 
 
 def make_pipeline(stack, name="Pipeline", **options):

@@ -10,7 +10,7 @@ from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError
 from tests.support.pages import EXAMPLES
-from tests.support.templates import errors_of, make_stack, new_stack, resources, rules_of, statements, warnings_of
+from tests.support.templates import errors_of, make_stack, resources, rules_of, statements, warnings_of
 
 pytestmark = pytest.mark.slow
 
@@ -113,7 +113,7 @@ def test_an_unusable_once_per_is_rejected(once_per, options):
 
 
 def test_object_lock_counts_as_versioning():
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     bucket = s3.Bucket(stack, "Drops", object_lock_enabled=True)
     ClaimCheckPipeline(stack, "Files", alarms=False).load_from(bucket, tenant_id="acme", once_per="upload")
     assert rules_of(stack) == set()

@@ -10,7 +10,7 @@ from aws_cdk.assertions import Template
 
 from claim_check.settings import PRODUCER_OUTPUT, SUBSCRIPTIONS_OUTPUT, ConsumerSettings, IngestSettings
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, Outbox, RetentionTerms, S3Ingest, WebhookDelivery
-from tests.support.templates import make_stack, new_stack, without_function
+from tests.support.templates import make_stack, without_function
 
 INLINE = "CLAIM_CHECK_INLINE"
 AUDIT = RetentionTerms(audit=Duration.days(90))
@@ -27,7 +27,7 @@ AUDIT = RetentionTerms(audit=Duration.days(90))
 )
 @pytest.mark.slow
 def test_payloads_travel_inline_only_where_that_is_safe_or_chosen(options, direct, through_topic):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     pipeline = without_function(stack, **options)
     topic = sns.Topic(stack, "Topic")
     pipeline.subscribe(topic)
@@ -40,7 +40,7 @@ def test_payloads_travel_inline_only_where_that_is_safe_or_chosen(options, direc
 
 @pytest.mark.slow
 def test_webhooks_send_small_payloads_inline():
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     pipeline = WebhookDelivery(stack, "Webhooks", alarms=False, retention_terms=AUDIT).pipeline
     assert pipeline.producer_environment()[INLINE] == "auto"
     assert pipeline.producer_environment(topic=sns.Topic(stack, "Topic"))[INLINE] == "never"

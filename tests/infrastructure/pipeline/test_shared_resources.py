@@ -28,9 +28,9 @@ from claim_check_cdk import (
 from tests.support.effort import effort
 from tests.support.templates import (
     errors_of,
+    make_stack,
     resources,
     statements,
-    unbundled_stack,
     warnings_of,
     with_silent_alarms,
 )
@@ -81,7 +81,7 @@ def effective_settings(seed, *, unwraps):
     """Build the app that a seed describes. With ``unwraps``, pass most resources bare, and shuffle the calls."""
     app_choice = random.Random(seed)
     spelling = random.Random(f"spelling {seed}")
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     payloads = PayloadBucket(stack, "Payloads", versioned=True, expiration=app_choice.choice([None, days(365)]))
     inbox = InboxTable(stack, "Inbox", time_to_live=app_choice.choice([None, days(400)]))
     results = DomainTable(stack, "Results").table
@@ -136,7 +136,7 @@ def test_a_pipeline_gets_the_same_settings_from_library_constructs_as_from_their
 
 
 def test_retention_is_preserved_when_a_pipeline_is_given_the_underlying_cdk_bucket_and_table():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     payloads = PayloadBucket(stack, "Payloads", expiration=days(365))
     inbox = InboxTable(stack, "Inbox", time_to_live=days(400))
     pipeline = make_pipeline(stack, bucket=payloads.bucket, inbox=inbox.table)
@@ -144,7 +144,7 @@ def test_retention_is_preserved_when_a_pipeline_is_given_the_underlying_cdk_buck
 
 
 def test_retention_grows_when_a_dlq_archive_is_added_via_another_construct_for_the_same_queue():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     pipeline = make_pipeline(stack)
     add_archive(stack, MessageQueue(stack, "Wrapped", queue=pipeline.queue.queue))
     assert (payload_days(Template.from_stack(stack), pipeline.bucket), row_days(pipeline)) == (130, 130)
@@ -157,7 +157,7 @@ def subscribe_foreign(stack, bucket, **options):
 
 @pytest.mark.parametrize("unwraps", [False, True])
 def test_a_subscription_extends_the_retention_of_an_extended_client_bucket(unwraps):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     bucket = ExtendedClientBucket(stack, "Extended")
     subscribe_foreign(stack, bucket.bucket if unwraps else bucket)
     assert payload_days(Template.from_stack(stack), bucket) == 113
@@ -165,7 +165,7 @@ def test_a_subscription_extends_the_retention_of_an_extended_client_bucket(unwra
 
 
 def test_a_pipeline_on_another_prefix_does_not_extend_the_retention_of_the_bucket():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     bucket = ExtendedClientBucket(stack, "Extended", prefix="offloaded/")
     bucket.retain_for(MessageQueue(stack, "Other"))
     subscribe_foreign(stack, bucket.bucket, prefix="exports/")
@@ -173,7 +173,7 @@ def test_a_pipeline_on_another_prefix_does_not_extend_the_retention_of_the_bucke
 
 
 def test_fifo_options_are_preserved_when_a_pipeline_is_given_the_underlying_cdk_queue():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     fifo = FifoOptions(on_poison="block")
     queue = MessageQueue(stack, "Queue", function_timeout=cdk.Duration.minutes(3), fifo=fifo)
     wrapped = make_pipeline(stack, queue=queue.queue)
@@ -182,14 +182,14 @@ def test_fifo_options_are_preserved_when_a_pipeline_is_given_the_underlying_cdk_
 
 
 def test_synthesis_fails_when_a_subscribed_bucket_expires_payloads_too_early():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     subscribe_foreign(stack, s3.Bucket(stack, "Theirs", lifecycle_rules=[s3.LifecycleRule(expiration=days(38))]))
     with pytest.raises(RuntimeError, match="= 38 d: must be at least 113 d"):
         Template.from_stack(stack)
 
 
 def test_extended_client_bucket_that_expires_too_soon_for_an_sns_subscriber_is_an_error():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     subscribe_foreign(stack, ExtendedClientBucket(stack, "Extended", expiration=days(60)))
     with pytest.raises(RuntimeError, match="expiration = 60 d: must be at least 113 d"):
         Template.from_stack(stack)
@@ -197,14 +197,14 @@ def test_extended_client_bucket_that_expires_too_soon_for_an_sns_subscriber_is_a
 
 @pytest.mark.parametrize("kept", [39, 112])
 def test_lifecycle_rule_that_expires_payloads_too_soon_for_an_sns_subscriber_is_an_error(kept):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     subscribe_foreign(stack, s3.Bucket(stack, "Theirs", lifecycle_rules=[s3.LifecycleRule(expiration=days(kept))]))
     (error,) = errors_of(stack, "payload-retention")
     assert "at least 113 d" in error
 
 
 def test_two_expirations_for_one_bucket_are_an_error():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     payloads = PayloadBucket(stack, "Payloads", expiration=days(365))
     PayloadBucket(stack, "Again", bucket=payloads.bucket, expiration=days(60))
     (error,) = errors_of(stack, "shared-retention")
@@ -212,7 +212,7 @@ def test_two_expirations_for_one_bucket_are_an_error():
 
 
 def test_pipelines_keep_their_own_retention_when_they_share_an_imported_inbox_table():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     table = dynamodb.Table.from_table_name(stack, "Table", "inbox")
     pipelines = [make_pipeline(stack, f"P{count}", inbox=table, retention=days(count)) for count in (4, 7)]
     assert list(map(row_days, pipelines)) == [39, 45]
@@ -240,7 +240,7 @@ def pipelines_on_an_imported_bucket(stack):
 
 
 def test_keep_completed_fails_synthesis_if_the_reconciler_omits_a_subscriber_of_the_same_topic():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     topic = sns.Topic(stack, "Topic")
     for pipeline in pipelines_on_an_imported_bucket(stack):
         pipeline.subscribe(topic)
@@ -249,21 +249,21 @@ def test_keep_completed_fails_synthesis_if_the_reconciler_omits_a_subscriber_of_
 
 
 def test_synthesis_fails_when_a_reconciler_deletes_from_a_bucket_shared_with_an_unlisted_pipeline():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     pipelines_on_an_imported_bucket(stack)
     with pytest.raises(RuntimeError, match=r"keep_completed: .*Forgotten.* is not listed in consumers"):
         Template.from_stack(stack)
 
 
 def test_a_pipeline_keeps_its_retention_when_another_uses_its_table():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     first = make_pipeline(stack)
     second = make_pipeline(stack, "Second", inbox=first.inbox.table, retention=days(7))
     assert (row_days(first), row_days(second)) == (39, 45)
 
 
 def test_a_table_grant_that_could_cause_a_stack_cycle_is_skipped_with_a_warning():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     workers = cdk.Stack(stack.node.root, "Workers")
     pipeline = make_pipeline(stack)
     for scope in (stack, workers):
@@ -274,7 +274,7 @@ def test_a_table_grant_that_could_cause_a_stack_cycle_is_skipped_with_a_warning(
 
 
 def test_the_bucket_construct_lists_the_queues_of_every_construct_that_wraps_its_bucket():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     first = make_pipeline(stack)
     second = make_pipeline(stack, "Second", bucket=first.bucket.bucket)
     assert first.bucket.queues == [first.queue, second.queue]
@@ -284,7 +284,7 @@ def test_the_bucket_construct_lists_the_queues_of_every_construct_that_wraps_its
 
 
 def test_a_table_imported_by_name_in_a_dependent_stack_warns_instead_of_causing_a_cycle():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     workers = cdk.Stack(stack.node.root, "Workers")
     pipeline = make_pipeline(stack)
     for scope in (stack, workers):
@@ -295,7 +295,7 @@ def test_a_table_imported_by_name_in_a_dependent_stack_warns_instead_of_causing_
 
 
 def test_a_subscriber_can_import_the_bucket_of_another():
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     topic = sns.Topic(stack, "Topic")
     first = make_pipeline(stack, "First")
     first.subscribe(topic)

@@ -13,7 +13,7 @@ from aws_cdk.assertions import Template
 
 from claim_check.settings import WORKER_OUTPUT
 from claim_check_cdk import DomainTable, InvalidSettingsError, Outbox, PostgresStore, UploadApi
-from tests.support.templates import findings, flags, make_stack, new_app, resources, statements, without_function
+from tests.support.templates import findings, make_stack, resources, statements, without_function
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +28,7 @@ UNKNOWN_ACCOUNTS = {
 
 
 def stack_in(env):
-    return make_stack(app=new_app(**flags()), env=env)
+    return make_stack(bundling=False, env=env)
 
 
 def grant_everything(stack, role):

@@ -15,7 +15,6 @@ from tests.support.templates import (
     PACKAGE,
     accept,
     make_stack,
-    new_stack,
     only,
     resources,
     statements,
@@ -38,7 +37,7 @@ def allowed_actions(stack):
 
 @pytest.mark.parametrize("imported", [False, True])
 def test_an_ingest_can_read_the_versions_in_an_existing_bucket(imported):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     bucket = s3.Bucket.from_bucket_name(stack, "In", "files") if imported else s3.Bucket(stack, "In", versioned=True)
     handlers = {"apply_put": HANDLER, "apply_delete": HANDLER, "handler_package": PACKAGE}
     S3Ingest(stack, "Ingest", bucket=bucket, manage_notifications=not imported, reconcile=False, **handlers)
@@ -47,7 +46,7 @@ def test_an_ingest_can_read_the_versions_in_an_existing_bucket(imported):
 
 @pytest.mark.parametrize("with_flags", [True, False])
 def test_event_bus_gets_one_policy_statement_for_each_cross_account_publisher(with_flags):
-    stack = make_stack(env=HOME, with_flags=with_flags)
+    stack = make_stack(env=HOME, flags=with_flags)
     bus = events.EventBus(stack, "Bus")
     pipeline = without_function(stack)
     pipeline.subscribe(bus)

@@ -21,13 +21,11 @@ from tests.support.templates import (
     imported_queue,
     make_stack,
     new_app,
-    new_stack,
     notes_of,
     only,
     resources,
     rules_of,
     statements,
-    unbundled_stack,
     with_partners,
     without_function,
 )
@@ -36,7 +34,7 @@ pytestmark = pytest.mark.slow
 
 
 def with_filters(count, **options):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     S3Ingest(
         stack,
         "Tested",
@@ -145,7 +143,7 @@ def load_partners(tested, count):
 
 @pytest.mark.parametrize("count, warnings", [(9, 0), (10, 1)])
 def test_an_imported_queue_gets_a_warning_with_the_rule_name_pattern(count, warnings):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     load_partners(without_function(stack, queue=imported_queue(stack)), count)
     text = Match.string_like_regexp(r"need 2 EventBridge rules.*:rule/\*-TestedLoadFromDrops1\*")
     assert len(Annotations.from_stack(stack).find_warning("*", text)) == warnings
@@ -196,7 +194,7 @@ def test_an_ingest_may_send_to_a_queue_in_another_stack_that_has_its_own_policy(
 
 @pytest.mark.parametrize("nested, is_cycle", [("queue", True), ("ingest", False), ("queue ingest", True), ("", False)])
 def test_a_cycle_through_nested_stacks_causes_an_error(nested, is_cycle):
-    stack = new_stack()
+    stack = make_stack(flags=False, bundling=False)
     at = {part: cdk.NestedStack(stack, part) if part in nested else stack for part in ("queue", "ingest")}
     ingest_in(at["ingest"], queue=queue_in(at["queue"]), through="eventbridge")
     assert ("nested-cycle" in broken_rules_of(stack)) == is_cycle
@@ -270,7 +268,7 @@ def warns(**keys):
 
 def test_an_empty_list_of_filters_is_rejected_with_a_fix():
     with pytest.raises(InvalidSettingsError) as raised:
-        ingest(unbundled_stack())
+        ingest(make_stack(bundling=False))
     (mistake,) = raised.value.mistakes
     assert (mistake.argument, mistake.fix) == ("filters", "leave filters out to ingest every key")
 
@@ -279,7 +277,7 @@ def test_an_empty_list_of_filters_is_rejected_with_a_fix():
 @pytest.mark.parametrize("argument, value", [("suffix", [".a", ".b"]), ("suffix", {".a"}), ("prefix", ("a/", "b/"))])
 def test_the_error_for_a_list_says_to_use_one_call_or_filter_for_each(watch, argument, value):
     with pytest.raises(InvalidSettingsError) as raised:
-        watch(unbundled_stack(), {argument: value})
+        watch(make_stack(bundling=False), {argument: value})
     (mistake,) = raised.value.mistakes
     assert mistake.argument == argument
     assert mistake.fix.endswith(f"one call or filter for each {argument}")
@@ -287,17 +285,17 @@ def test_the_error_for_a_list_says_to_use_one_call_or_filter_for_each(watch, arg
 
 def test_the_error_for_a_list_never_says_to_convert_it_to_a_string():
     with pytest.raises(InvalidSettingsError, match=r"Fix: pass a single string\."):
-        ClaimCheckPipeline(unbundled_stack(), "Files", consumer_name=["orders"])
+        ClaimCheckPipeline(make_stack(bundling=False), "Files", consumer_name=["orders"])
 
 
 @pytest.mark.parametrize("watch, advice", [(ingest, "KeyFilter"), (load_from, "load_from() call")])
 def test_a_suffix_that_looks_like_a_list_gets_an_error_whose_fix_works(watch, advice):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     watch(stack, {"suffix": ".csv,.tsv"})
     (error,) = errors_of(stack, "key-filter")
     assert f"one {advice} for each suffix" in error
 
-    fixed = unbundled_stack()
+    fixed = make_stack(bundling=False)
     watch(fixed, {"suffix": ".csv"}, {"suffix": ".tsv"})
     rule = only(Template.from_stack(fixed), "AWS::Events::Rule")
     assert rule["EventPattern"]["detail"]["object"]["key"] == [{"suffix": ".csv"}, {"suffix": ".tsv"}]
@@ -307,7 +305,7 @@ def test_a_suffix_that_looks_like_a_list_gets_an_error_whose_fix_works(watch, ad
 @pytest.mark.parametrize("watch", [ingest, load_from])
 @pytest.mark.parametrize("prefix, count", [("s3://drops/acme/", 1), ("acme/", 0), ("s3/acme/", 0)])
 def test_a_prefix_that_is_a_url_gets_an_error(watch, prefix, count):
-    stack = unbundled_stack()
+    stack = make_stack(bundling=False)
     watch(stack, {"prefix": prefix})
     assert [repr(prefix) in error for error in errors_of(stack, "key-filter")] == [True] * count
 

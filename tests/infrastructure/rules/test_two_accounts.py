@@ -18,9 +18,9 @@ from tests.support.templates import (
     broken_rules_of,
     errors_of,
     make_function,
+    make_stack,
     new_app,
     only,
-    unbundled_stack,
     warnings_of,
     without_function,
 )
@@ -38,7 +38,7 @@ PLACES = {
 
 
 def two_stacks(place):
-    app = unbundled_stack().node.root
+    app = make_stack(bundling=False).node.root
     return cdk.Stack(app, "One", env=HOME), cdk.Stack(app, "Two", env=PLACES[place])
 
 

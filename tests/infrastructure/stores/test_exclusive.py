@@ -29,7 +29,7 @@ from claim_check_cdk import (
 from claim_check_cdk.base.validation import Mistake
 from claim_check_cdk.packaging.bundling import package_folder
 from claim_check_cdk.stores.exclusive import use_alone
-from tests.support.templates import accept, errors_of, make_stack, new_stack, without_function
+from tests.support.templates import accept, errors_of, make_stack, without_function
 
 pytestmark = pytest.mark.slow
 
@@ -256,7 +256,7 @@ def secret_of(stack):
     ],
 )
 def test_an_inbox_that_another_app_could_share_requires_a_consumer_name(inbox, is_required):
-    unnamed, named = new_stack(), new_stack()
+    unnamed, named = make_stack(flags=False, bundling=False), make_stack(flags=False, bundling=False)
     without_function(unnamed, **inbox(unnamed))
     errors = errors_of(unnamed, "consumer-name")
     assert ["consumer_name='Tested'" in error for error in errors] == [True] * is_required

@@ -3,12 +3,11 @@
 import re
 from functools import cache
 
-from aws_cdk import App
 from aws_cdk.assertions import Template
 
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
 from tests.support.simulation.modes import MODE_CONTEXT
-from tests.support.templates import accept, app_context, make_stack
+from tests.support.templates import accept, make_stack
 
 NAME = "History"
 
@@ -25,7 +24,7 @@ _ARN_PREFIXES = {"lambda": "function:", "dynamodb": "table/", "events": "rule/",
 @cache
 def synthesize(build, *, mode, **options):
     """The template of a stack that ``build(stack, **options)`` fills. Its consumers ask `batching` for the ``mode``."""
-    stack = make_stack(NAME, app=App(context=app_context() | {MODE_CONTEXT: mode}))
+    stack = make_stack(NAME, context={MODE_CONTEXT: mode})
     accept(stack, "consumer-name", "upload-versioning")  # Histories have one deployment, and test unversioned buckets.
     build(stack, **options)
     return Template.from_stack(stack).to_json()
