@@ -1,4 +1,4 @@
-"""Finds the code that writes to a database, wherever a guide or a docstring offers it to be copied.
+"""Finds the code that writes to a database, wherever a guide, the reference, or a docstring offers it to be copied.
 
 The search errs on the side of finding too much, because an exemption costs only a line.
 """
@@ -15,6 +15,8 @@ CLIENT_WRITE = re.compile(r"\.(execute\w*|(put|update|delete|\w+_write)_items?|b
 # A block that's copied from an example is searched in its file.
 COPIED_BLOCK = re.compile(r"<!-- (?:include|excerpt): (?!tests/)(\S+\.py) -->\n *```.*?```", re.DOTALL)
 INLINE_CODE = re.compile(r"(?<!`)(``?)[^`]+\1(?!`)")
+# The reference pages that offer handlers to copy.
+HOW_TO_REFERENCE = ("handlers.md", "producers.md", "test-kit.md")
 
 
 def writes(code):
@@ -58,7 +60,7 @@ def all_writers():
     """Map each writer, as ``PATH:NAME``, to everything in its file that it uses, in the same form."""
     found = {}
     files = set()
-    for page in (DOCS / "guides").rglob("*.md"):
+    for page in [*(DOCS / "guides").glob("*.md"), *(DOCS / "reference" / name for name in HOW_TO_REFERENCE)]:
         text = page.read_text(encoding="utf-8")
         found |= {f"{page.name}:{name}": set() for name in in_text(text, "block")}
         files |= {ROOT / shown for shown in COPIED_BLOCK.findall(text)}

@@ -1,4 +1,4 @@
-"""Tests the handler that stores invoices. Run it to print the row of an invoice that was delivered twice."""
+"""Tests the handler that stores invoices."""
 
 import os
 from decimal import Decimal
@@ -21,9 +21,3 @@ def test_an_invoice_is_stored_once() -> None:
 
 def test_an_empty_invoice_is_dead_lettered() -> None:
     assert run(handle, b'{"prices": []}').dead_lettered == "InvalidPayload"
-
-
-if __name__ == "__main__":
-    with patch.dict(os.environ, INVOICES_TABLE="invoices"):
-        for write in run_batch(handle, [INVOICE, INVOICE]).writes:
-            print(write.item)

@@ -8,7 +8,8 @@ import pytest
 from moto import mock_aws
 from withdraw import handle
 
-from claim_check.testing import run
+from claim_check import Event
+from claim_check.testing import run, run_batch
 
 
 @pytest.fixture
@@ -26,16 +27,17 @@ def dynamodb(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
         yield client
 
 
-def test_a_withdrawal_is_booked_once_despite_a_crash(dynamodb: Any) -> None:
-    result = run(handle, b'{"account": "a-1", "cents": 10}', dynamodb=dynamodb, crashes=1)
+def test_a_withdrawal_is_booked_once(dynamodb: Any) -> None:
+    event = Event.json({"account": "a-1", "cents": 10}, event_type="Withdrawn", tenant_id="tenant-1", message_id="w-1")
+    result = run_batch(handle, [event, event], dynamodb=dynamodb, crashes=1)
     assert result.rows("accounts") == [{"id": "tenant-1#a-1", "balance": 990}]
 
 
 def test_an_account_cannot_be_overdrawn(dynamodb: Any) -> None:
-    result = run(handle, b'{"account": "a-1", "cents": 1001}', dynamodb=dynamodb)
+    result = run(handle, {"account": "a-1", "cents": 1001}, dynamodb=dynamodb)
     assert result.dead_lettered == "NotCovered"
 
 
 def test_another_tenant_cannot_use_the_account(dynamodb: Any) -> None:
-    result = run(handle, b'{"account": "a-1", "cents": 10}', dynamodb=dynamodb, tenant_id="tenant-2")
+    result = run(handle, {"account": "a-1", "cents": 10}, dynamodb=dynamodb, tenant_id="tenant-2")
     assert result.dead_lettered == "NotCovered"

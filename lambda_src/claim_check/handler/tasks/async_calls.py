@@ -50,7 +50,7 @@ _PENDING_TASK: Final = (
 _OTHER_LOOP: Final = (
     "an async handler used a client, pool, or lock that belongs to another event loop, such as one that was created "
     "at import. Fix: create it in the handler on first use, and keep it for later messages, as in "
-    "docs/guides/handlers.md#async-handlers-and-futures"
+    "docs/reference/handlers.md#async-handlers-and-futures"
 )
 _BLOCKED: Final = (
     f"an async handler blocked the event loop for {BLOCKED_SECONDS} seconds while other messages needed it, so nothing "
