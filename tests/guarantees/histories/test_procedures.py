@@ -90,7 +90,7 @@ def test_retrying_now_applies_an_event_without_an_id_once(shop):
     send_without_an_id(shop, range(40))
     shop.error = None
 
-    if "sets no event IDs" not in section("Retry now", (DOCS / "guides/retries.md").read_text(encoding="utf-8")):
+    if "sets no event IDs" not in section("Retry now", (DOCS / "reference/errors.md").read_text(encoding="utf-8")):
         send_without_an_id(shop, range(40))
     assert loaded(shop) == EACH_ROW_ONCE
 
