@@ -58,7 +58,7 @@ def test_a_delete_before_a_load_is_advised_to_use_this_handler(url):
         tx.connection.execute("DELETE FROM snapshot_price")
         tx.load([1], print)
 
-    assert "large-loads.md#replace-a-snapshot" in str(run(delete_and_load, database=url, max_attempts=1).error)
+    assert "reference/loads.md#replace-a-snapshot" in str(run(delete_and_load, database=url, max_attempts=1).error)
 
 
 @pytest.mark.parametrize("days", list(permutations([1, 2, 3])))

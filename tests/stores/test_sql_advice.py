@@ -58,7 +58,7 @@ def test_a_delete_in_its_own_load_runs_once_and_only_for_a_valid_file(world):
     def ids():
         return [number for (number,) in world.database.execute(b"SELECT id FROM price ORDER BY id")]
 
-    assert "#rules-for-a-load" in str(run(delete_and_load, PRICES, database=url, max_attempts=1).error)
+    assert "#write-before-the-load" in str(run(delete_and_load, PRICES, database=url, max_attempts=1).error)
     assert run(load_as_advised, PRICES + b"300,free\n", database=url).dead_lettered == "InvalidPayload"
     assert ids() == [-1]
     assert run(load_as_advised, PRICES, database=url, crashes=1).dead_lettered is None

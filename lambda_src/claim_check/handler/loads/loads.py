@@ -51,9 +51,9 @@ _NO_INBOX_ROW: Final = (
 _NESTED: Final = "tx.load() was called inside another load's apply function. Fix: call it in the handler itself"
 _BEFORE_LOAD: Final = (
     "the handler has {} before tx.load(), which commits each batch separately. Fix: to replace a table's rows, "
-    "see docs/guides/large-loads.md#replace-a-snapshot. For another write that must run once and first, see that "
-    "page's #rules-for-a-load. If every batch needs it, like a lock or a setting, move it into apply(batch, tx). If it "
-    "can wait, move it after the last load"
+    "see docs/reference/loads.md#replace-a-snapshot. For another write that must run once and first, see that "
+    "page's #write-before-the-load. If every batch needs it, like a lock or a setting, move it into apply(batch, tx). "
+    "If it can wait, move it after the last load"
 )
 _IN_ITERATOR: Final = (
     "the iterator of tx.load() has {}, which it would do again after an interruption. Fix: do that in apply(batch, tx)"
@@ -99,7 +99,7 @@ _KEEPS_SPLITTING: Final = (
     "the load is slow, because apply(batch, tx) keeps catching errors or leaving its loop early, which splits its "
     "batches down to single items. Fix: instead of catching the error for a row that already exists, insert it with ON "
     "CONFLICT DO NOTHING. Filter items in the iterator only for new files, because that stops a partly committed load. "
-    "For other bad rows, see docs/guides/large-loads.md#skip-a-bad-item"
+    "For other bad rows, see docs/reference/loads.md#skip-a-bad-item"
 )
 
 
