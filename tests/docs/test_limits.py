@@ -115,7 +115,7 @@ def test_each_row_of_the_limits_table_matches_its_constants(limit: str) -> None:
         ("handlers", "more than {} items or about {} MB", "Writes in a DynamoDB transaction"),
         ("large-loads", "has {} minutes by default", "Timeout"),
         ("large-loads", "transaction holds {} items", "Writes in a DynamoDB transaction"),
-        ("outbox", "reaches {} messages", "Unsent messages per FIFO group, in DynamoDB"),
+        ("../reference/outbox", "reaches {} messages", "Unsent messages per FIFO group, in DynamoDB"),
         ("packaging", "limit of {} MiB", "Code and dependencies, unzipped"),
         ("postgresql", "the default of {} ", "PostgreSQL connections that an app's constructs may open"),
         ("publishing", "about {} MiB", "Payload sent through a `ProducerFunction`"),
