@@ -16,7 +16,7 @@ CLIENT_WRITE = re.compile(r"\.(execute\w*|(put|update|delete|\w+_write)_items?|b
 COPIED_BLOCK = re.compile(r"<!-- (?:include|excerpt): (?!tests/)(\S+\.py) -->\n *```.*?```", re.DOTALL)
 INLINE_CODE = re.compile(r"(?<!`)(``?)[^`]+\1(?!`)")
 # The reference pages that offer handlers to copy.
-HOW_TO_REFERENCE = ("handlers.md", "producers.md", "test-kit.md")
+HOW_TO_REFERENCE = ("handlers.md", "loads.md", "outbox.md", "producers.md", "test-kit.md")
 
 
 def writes(code):
