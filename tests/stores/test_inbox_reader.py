@@ -14,6 +14,7 @@ from claim_check.dynamodb.client import BATCH_KEYS, to_dynamodb
 from claim_check.dynamodb.inbox import DynamoDbInbox, inbox_item
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.inbox import Guard, InboxReader, InboxRow
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.spec import tables
 from claim_check.spec.tables import InboxState
 from claim_check.sql import Database, PostgresInbox
@@ -196,7 +197,7 @@ def test_changed_rows_are_found_by_time_and_tenant(case: Case, consumer: str) ->
     others = case.seed(consumer, ["COMPLETED"] * 2)
 
     def changed(after: float, *tenants: str) -> set[str]:
-        rows = case.reader.changed_rows(after=after, tenants=tenants, on_skipped=lambda _: None)
+        rows = case.reader.changed_rows(RowFilter(after=after, tenants=tenants))
         return {row.key for row in rows if row.consumer == consumer}
 
     assert changed(0, consumer, "absent") == {row.key for row in ours}
@@ -209,7 +210,7 @@ def test_changed_rows_are_found_by_correlation_id_and_tenant(case: Case, consume
     ours = case.seed(consumer, ["FAILED", "COMPLETED"], tenant_id=consumer, correlation_id=consumer)
     case.seed(consumer, ["COMPLETED"], tenant_id=consumer)
     case.seed(consumer, ["COMPLETED"], correlation_id=consumer)
-    rows = case.reader.changed_rows(after=0, tenants=[consumer], correlations=[consumer, "absent"], on_skipped=int)
+    rows = case.reader.changed_rows(RowFilter(tenants=[consumer], correlations=[consumer, "absent"]))
     assert {row.key for row in rows} == {row.key for row in ours}
 
 

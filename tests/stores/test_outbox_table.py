@@ -23,6 +23,7 @@ from claim_check.errors import (
     ReadRefused,
     Unavailable,
 )
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.items import Group, OutboxItems, outbox_group, outbox_item
 from claim_check.outbox.rows import OutboxRow, OutboxStore, Run
@@ -299,7 +300,7 @@ def test_changed_rows_are_found_by_time_and_tenant(case: Case) -> None:
     case.stage(old, new, other)
 
     def changed(after: float, *tenants: str) -> set[str]:
-        rows = case.table.changed_rows(after=after, tenants=tenants, on_skipped=lambda _: None)
+        rows = case.table.changed_rows(RowFilter(after=after, tenants=tenants))
         return {row.key for row in rows} & {old.key, new.key, other.key}
 
     assert changed(0, tenant, "absent") == {old.key, new.key}

@@ -22,6 +22,7 @@ from claim_check.errors import ClaimCheckError, CommitFailed, ReadRefused, Unava
 from claim_check.per_process import PerProcess
 from claim_check.spec.tables import plain
 lazy from claim_check.dynamodb.rejected_writes import explain_rejection
+lazy from claim_check.inbox.row_filter import RowFilter
 lazy from claim_check.stub_types import DynamoDBClient
 
 BATCH_KEYS: Final = 100
@@ -224,30 +225,24 @@ def scan(
 
 
 def scan_changed(
-    client: DynamoDBClient,
-    table: str,
-    is_row: Callable[[Mapping[str, Any]], bool],
-    *,
-    after: float,
-    tenants: Collection[str],
-    correlations: Collection[str],
-    on_skipped: Callable[[int], object],
+    client: DynamoDBClient, table: str, is_row: Callable[[Mapping[str, Any]], bool], wanted: RowFilter
 ) -> Iterator[dict[str, Any]]:
-    """Scan an inbox or outbox for recently changed rows. See `claim_check.inbox.InboxStore.changed_rows`."""
-    filters = {name: wanted for name, wanted in (("tenantId", tenants), ("correlationId", correlations)) if wanted}
+    """Scan an inbox or outbox for the rows that pass a filter."""
+    lists = {"tenantId": wanted.tenants, "correlationId": wanted.correlations}
+    filters = {name: allowed for name, allowed in lists.items() if allowed}
     condition = "updatedAt >= :after"
-    values = {":after": plain(after)}
-    for name, wanted in filters.items():
-        if len(wanted) <= _MAX_IN_OPERANDS:  # a longer list is applied only below
-            operands = {f":{name}{number}": value for number, value in enumerate(wanted)}
+    values = {":after": plain(wanted.after)}
+    for name, allowed in filters.items():
+        if len(allowed) <= _MAX_IN_OPERANDS:  # a longer list is applied only below
+            operands = {f":{name}{number}": value for number, value in enumerate(allowed)}
             condition += f" AND {name} IN ({', '.join(operands)})"
             values |= operands
     request = {"TableName": table, "FilterExpression": condition}
-    for item in _pages(client.scan, request, values, on_skipped):
-        if is_row(item) and all(item.get(name) in wanted for name, wanted in filters.items()):
+    for item in _pages(client.scan, request, values, wanted.on_skipped):
+        if is_row(item) and all(item.get(name) in allowed for name, allowed in filters.items()):
             yield item
         else:
-            on_skipped(1)
+            wanted.on_skipped(1)
 
 
 def sample(client: DynamoDBClient, table: str, items: int) -> Iterator[dict[str, Any]]:

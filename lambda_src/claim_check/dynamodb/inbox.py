@@ -9,7 +9,7 @@ See docs/internals/protocol.md#at-the-commit.
 
 import heapq
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
 from typing import Any, Final
@@ -38,6 +38,7 @@ from claim_check.runtime import Deadline
 from claim_check.spec import tables
 from claim_check.spec.stored_formats import FORMER_INBOX_STATES, current_inbox_item, stored_names
 from claim_check.spec.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY, InboxState, plain
+lazy from claim_check.inbox.row_filter import RowFilter
 lazy from claim_check.spec.state_settings import STATE_ATTRIBUTES
 lazy from claim_check.stub_types import DynamoDBClient
 
@@ -219,24 +220,8 @@ class DynamoDbInbox:
         names = {"#consumer": "consumer", "#state": "state"}
         return _rows_among(scan(self._client, self._table, condition, values, names=names))
 
-    def changed_rows(
-        self,
-        *,
-        after: float,
-        tenants: Collection[str],
-        correlations: Collection[str] = (),
-        on_skipped: Callable[[int], object],
-    ) -> Iterator[InboxRow]:
-        items = scan_changed(
-            self._client,
-            self._table,
-            tables.is_inbox_row,
-            after=after,
-            tenants=tenants,
-            correlations=correlations,
-            on_skipped=on_skipped,
-        )
-        return map(inbox_row, items)
+    def changed_rows(self, wanted: RowFilter) -> Iterator[InboxRow]:
+        return map(inbox_row, scan_changed(self._client, self._table, tables.is_inbox_row, wanted))
 
     def tenant_rows(
         self, tenant_id: str, *, _on_outbox_row: Callable[[str], None] = lambda _key: None

@@ -4,13 +4,14 @@ The database must provide three conditional writes: `InboxTable.take` for the ga
 commit, and `InboxTable.replace` for every other change to a row.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
 from claim_check.inbox.rows import InboxRow
 from claim_check.spec.tables import InboxState
+lazy from claim_check.inbox.row_filter import RowFilter
 lazy from claim_check.runtime import Deadline
 lazy from claim_check.sharing.turns import Unlock
 
@@ -170,21 +171,8 @@ class InboxStore(InboxTable, InboxReader, Protocol):
     def delete(self, key: str) -> None:
         """Delete a row, for example after a test event."""
 
-    def changed_rows(
-        self,
-        *,
-        after: float,
-        tenants: Collection[str],
-        correlations: Collection[str] = (),
-        on_skipped: Callable[[int], object],
-    ) -> Iterator[InboxRow]:
-        """Yield the rows that changed after a time, in any order.
-
-        ``tenants`` and ``correlations`` limit them to those tenants and correlation IDs, unless they're empty.
-
-        DynamoDB reads the whole table. Between pages, it calls ``on_skipped`` with the number of rows that didn't
-        match, so the caller can show progress, or raise an exception to stop the scan.
-        """
+    def changed_rows(self, wanted: RowFilter) -> Iterator[InboxRow]:
+        """Yield the rows that pass a filter, in any order. DynamoDB reads the whole table."""
 
     def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
         """Yield all of a tenant's rows, in any order. DynamoDB reads the whole table."""

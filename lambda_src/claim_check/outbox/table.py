@@ -24,6 +24,7 @@ from claim_check.outbox.leases import ItemLeases
 from claim_check.outbox.rows import OutboxRow, Run
 from claim_check.spec import tables
 from claim_check.spec.tables import OPEN_INDEX, PARTITION_KEY, OutboxState, is_outbox_row
+lazy from claim_check.inbox.row_filter import RowFilter
 lazy from claim_check.stub_types import DynamoDBClient
 
 _FREE: Final = "(attribute_not_exists(#owner) OR #owner = :owner OR leaseUntil <= :now)"
@@ -93,24 +94,8 @@ class DynamoDbOutbox(OutboxItems):
         values = {":shard": shard, ":state": bound}
         return map(outbox_row, query(self._client, self.name, condition, values, IndexName=OPEN_INDEX, **options))
 
-    def changed_rows(
-        self,
-        *,
-        after: float,
-        tenants: Collection[str],
-        correlations: Collection[str] = (),
-        on_skipped: Callable[[int], object],
-    ) -> Iterator[OutboxRow]:
-        items = scan_changed(
-            self._client,
-            self.name,
-            is_outbox_row,
-            after=after,
-            tenants=tenants,
-            correlations=correlations,
-            on_skipped=on_skipped,
-        )
-        return map(outbox_row, items)
+    def changed_rows(self, wanted: RowFilter) -> Iterator[OutboxRow]:
+        return map(outbox_row, scan_changed(self._client, self.name, is_outbox_row, wanted))
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
         values = {":id": tenant_id, ":inKey": f"#{tenant_id}#"}  # a damaged row may name its tenant only in its key

@@ -1,12 +1,13 @@
 """Lists the rows of one of the library's tables, a page at a time."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain, repeat
 from typing import Any, Final
 
 from claim_check.errors import ReadRefused
 from claim_check.sql.database import Database
 from claim_check.sql.row_values import columns, to_time
+lazy from claim_check.inbox.row_filter import RowFilter
 lazy from claim_check.stub_types import DataclassInstance
 
 _PAGE_ROWS: Final = 1000
@@ -43,16 +44,14 @@ class PagedTable:
         conditions = chain([condition], repeat(f"coalesce({condition}, false)"))
         return self._pages(conditions, {"key": ""}, values)
 
-    def scan_changed(
-        self, *, after: float, tenants: Collection[str], correlations: Collection[str]
-    ) -> Iterator[tuple[Any, ...]]:
+    def scan_changed(self, wanted: RowFilter) -> Iterator[tuple[Any, ...]]:
         condition = "updated_at >= %(since)s"
-        if tenants:
+        if wanted.tenants:
             condition += " AND tenant_id = ANY(%(tenants)s)"
-        if correlations:
+        if wanted.correlations:
             condition += " AND correlation_id = ANY(%(correlations)s)"
-        since = to_time(after) or "-infinity"
-        return self.scan(condition, since=since, tenants=list(tenants), correlations=list(correlations))
+        since = to_time(wanted.after) or "-infinity"
+        return self.scan(condition, since=since, tenants=list(wanted.tenants), correlations=list(wanted.correlations))
 
     def _pages(
         self, conditions: Iterable[str], after: Mapping[str, object], values: dict[str, object]

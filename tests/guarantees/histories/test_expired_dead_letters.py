@@ -7,6 +7,7 @@ from aws_cdk import Duration
 from botocore.exceptions import ClientError
 
 from claim_check import inbox_stores
+from claim_check.inbox.row_filter import RowFilter
 from claim_check_cdk import ArchiveOptions, DlqMonitor
 from tests.support.simulation.shop import CONSUMER, HANDLER_PACKAGE, LARGE, Broken, csv_file, inline, pipeline
 
@@ -17,9 +18,7 @@ def _in_a_temporary_folder(monkeypatch, tmp_path):
 
 
 def copies(shop):
-    rows = inbox_stores.inbox_table(shop.settings.inbox_table).changed_rows(
-        after=0, tenants=(), on_skipped=lambda _: None
-    )
+    rows = inbox_stores.inbox_table(shop.settings.inbox_table).changed_rows(RowFilter())
     return [row.message_id for row in rows if row.message]
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from claim_check import inbox_stores
+from claim_check.inbox.row_filter import RowFilter
 from claim_check_ops.shell.text import iso
 from tests.support.simulation.shop import HANDLER, LARGE, inline
 
@@ -30,7 +31,7 @@ def rerun(account):
 
 def rows(shop):
     store = inbox_stores.inbox_table(shop.settings.inbox_table)
-    return list(store.changed_rows(after=0, tenants=(), on_skipped=lambda _: None))
+    return list(store.changed_rows(RowFilter()))
 
 
 @pytest.mark.parametrize("payload", [LARGE, inline()], ids=["claim", "inline"])

@@ -12,6 +12,7 @@ from aws_cdk import aws_s3 as s3
 from botocore.exceptions import ClientError
 
 from claim_check import sql
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.inbox_stores import inbox_table
 from claim_check_cdk import FifoOptions
 from claim_check_ops.shell import terminal
@@ -44,7 +45,7 @@ def skip(shop, message_id, **fields):
 
 
 def rows_in(inbox):
-    return {row.key: row for row in inbox_table(inbox).changed_rows(after=0, tenants=(), on_skipped=lambda _: None)}
+    return {row.key: row for row in inbox_table(inbox).changed_rows(RowFilter())}
 
 
 def follow(account, part, former):

@@ -1,10 +1,11 @@
 """The `InboxReader` port on the rows of a `claim_check.testing.inbox.InMemoryInbox`, or any others."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from claim_check.dynamodb.client import BATCH_KEYS
 from claim_check.inbox import Guard, InboxRow, Refused
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.spec import tables
 from claim_check.spec.tables import InboxState
 from claim_check.testing.faults import Faults
@@ -56,22 +57,19 @@ class FakeInboxReader:
                 if row.consumer == consumer and row.state == "COMPLETED" and after <= row.updated_at < before:
                     yield row
 
-    def changed_rows(
-        self,
-        *,
-        after: float,
-        tenants: Collection[str],
-        correlations: Collection[str] = (),
-        on_skipped: Callable[[int], object],
-    ) -> Iterator[InboxRow]:
+    def changed_rows(self, wanted: RowFilter) -> Iterator[InboxRow]:
         with self.faults.around("scan"):
             rows = list(self.rows_by_key.values())
         for row in rows:
-            is_related = not correlations or row.correlation_id in correlations
-            if row.updated_at >= after and (not tenants or row.tenant_id in tenants) and is_related:
+            is_related = not wanted.correlations or row.correlation_id in wanted.correlations
+            if (
+                row.updated_at >= wanted.after
+                and (not wanted.tenants or row.tenant_id in wanted.tenants)
+                and is_related
+            ):
                 yield row
             else:
-                on_skipped(1)
+                wanted.on_skipped(1)
 
     def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
         """A guarded write, for the commands that change rows."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from claim_check.dynamodb.writes import TableWrite
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.outbox.items import Group, OutboxItems, outbox_row
 from claim_check.outbox.leases import ItemLeases
 from claim_check.outbox.rows import OutboxRow, Run
@@ -66,12 +67,12 @@ class FakeOutboxTable(OutboxItems):
         unsent = chain(self.open_rows("PENDING", [destination]), self.open_rows("FAILED", [destination]))
         return [unsent, self.open_rows("SCHEDULED", [destination])]
 
-    def changed_rows(self, *, after: float, tenants, correlations=(), on_skipped) -> Iterator[OutboxRow]:
+    def changed_rows(self, wanted: RowFilter) -> Iterator[OutboxRow]:
         """Rows that were changed since a time, in one page."""
-        rows = [row for row in self.items.values() if row.updated_at >= after]
-        rows = [row for row in rows if not tenants or row.tenant_id in tenants]
-        rows = [row for row in rows if not correlations or row.correlation_id in correlations]
-        on_skipped(len(self.items) - len(rows))
+        rows = [row for row in self.items.values() if row.updated_at >= wanted.after]
+        rows = [row for row in rows if not wanted.tenants or row.tenant_id in wanted.tenants]
+        rows = [row for row in rows if not wanted.correlations or row.correlation_id in wanted.correlations]
+        wanted.on_skipped(len(self.items) - len(rows))
         return iter(rows)
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:

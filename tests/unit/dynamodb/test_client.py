@@ -29,6 +29,7 @@ from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ClaimCheckError, CommitFailed, InvalidEnvelope, Unavailable
 from claim_check.handler.commit import commit
 from claim_check.inbox import Guard, InboxRow, Refused, WriteRefused
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.ingest.ledger import LedgerRow
 from claim_check.ingest.table import DynamoDbLedger
 from claim_check.runtime import Deadline
@@ -324,7 +325,7 @@ def test_a_scan_for_more_tenants_than_dynamodb_can_compare_filters_them_itself(i
     request = {"TableName": "inbox", "FilterExpression": "updatedAt >= :after", "ExpressionAttributeValues": ANY}
     stub.add_response("scan", {"Items": items}, request)
     skipped: list[int] = []
-    rows = inbox.changed_rows(after=0, tenants=[f"t-{number}" for number in range(101)], on_skipped=skipped.append)
+    rows = inbox.changed_rows(RowFilter(tenants=[f"t-{number}" for number in range(101)], on_skipped=skipped.append))
     assert ([row.tenant_id for row in rows], skipped) == (["t-100"], [1])
 
 

@@ -10,6 +10,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError
 from claim_check.inbox import InboxReader, InboxRow, InboxStore, Status
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.spec import tables
 from claim_check.spec.object_keys import id_hash
 from claim_check.states.query import idempotency_keys
@@ -113,7 +114,7 @@ def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_r
 
     found = []
     with suppress(_LimitReached, ClaimCheckError, ClientError, BotoCoreError):
-        for row in store.changed_rows(after=after, tenants=(), on_skipped=count):
+        for row in store.changed_rows(RowFilter(after=after, on_skipped=count)):
             count(1)
             if row.consumer == consumer and row.is_completed and row.linked_id is None:
                 found.append(row)

@@ -3,13 +3,13 @@
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
-from functools import partial
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.errors import ClaimCheckError
+from claim_check.inbox.row_filter import RowFilter
 from claim_check_ops.discovery.former_retention import DEFAULT_PLAN_SECONDS
 from claim_check_ops.operations.dlq.queue import Sample
 from claim_check_ops.operations.events.selection import Selection
@@ -97,7 +97,7 @@ class Reading:
         meter: Meter,
         *,
         unfinished: Callable[[Meter], Iterable[Row]],
-        changed_rows: Callable[..., Iterable[Row]],
+        changed_rows: Callable[[RowFilter], Iterable[Row]],
     ) -> Iterator[Row]:
         """Yield the rows of an inbox or outbox that may match, some more than once.
 
@@ -105,13 +105,13 @@ class Reading:
         But a conversation is a few rows among everyone's timers and failures, and only the scan can filter for it. Its
         scan therefore covers any time, and the index is read only if the scan doesn't reach its end.
         """
-        scan = partial(changed_rows, tenants=self.selection.tenants, on_skipped=meter.add)
+        wanted = RowFilter(tenants=self.selection.tenants, on_skipped=meter.add)
         if not self.correlations:
             yield from unfinished(meter)
-            yield from meter.each(scan(after=self.since or 0.0))
+            yield from meter.each(changed_rows(replace(wanted, after=self.since or 0.0)))
             return
         try:
-            yield from meter.each(scan(after=0.0, correlations=self.correlations))
+            yield from meter.each(changed_rows(replace(wanted, correlations=self.correlations)))
         except _BoundReached, ClaimCheckError:
             yield from unfinished(meter.restarted())
             raise

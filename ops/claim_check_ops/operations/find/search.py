@@ -16,6 +16,7 @@ from typing import Final
 from claim_check import inbox_stores
 from claim_check.errors import ClaimCheckError
 from claim_check.inbox import InboxRow
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.outbox import wiring
 from claim_check.outbox.rows import OutboxRow, own_destinations
 from claim_check.spec import tables
@@ -197,7 +198,7 @@ def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> lis
         seen.update(consumer.settings.tenants)
     for table in {consumer.settings.inbox_table for consumer in consumers}:
         with suppress(ClaimCheckError):  # the suggestions are optional
-            rows = inbox_stores.inbox_table(table).changed_rows(after=0.0, tenants=(), on_skipped=lambda _: None)
+            rows = inbox_stores.inbox_table(table).changed_rows(RowFilter())
             seen.update(row.tenant_id for row in islice(rows, _SAMPLE_ROWS) if row.tenant_id)
     unknown = wanted - seen
     if not unknown:

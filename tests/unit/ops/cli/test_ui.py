@@ -56,7 +56,7 @@ FUTURE = 1e10
 """Outbox rows are judged by the real clock."""
 
 
-def every_row(inbox, **_):
+def every_row(inbox, _wanted):
     return list(inbox.rows_by_key.values())
 
 

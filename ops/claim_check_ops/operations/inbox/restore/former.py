@@ -5,13 +5,14 @@ rows are a journal of what was committed. The payload bucket can't serve as that
 the payloads of events whose senders rolled back.
 """
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import batched
 from typing import Final, Protocol
 
 from claim_check.errors import InvalidSetting, ReadRefused
 from claim_check.inbox import InboxReader, InboxRow, InboxStore, Status
+from claim_check.inbox.row_filter import RowFilter
 from claim_check.inbox.rows import NEVER, replaced_key
 from claim_check.messages.delivery import is_fifo
 from claim_check.messages.envelope import PINNED_FINGERPRINT
@@ -293,9 +294,7 @@ def _why_given_up(row: InboxRow) -> str | None:
 
 
 class _Store[Row](Protocol):
-    def changed_rows(
-        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
-    ) -> Iterator[Row]: ...
+    def changed_rows(self, wanted: RowFilter) -> Iterator[Row]: ...
 
 
 def changed_rows[Row](
@@ -310,6 +309,6 @@ def changed_rows[Row](
         if read // _REPORT_EVERY_ROWS > before // _REPORT_EVERY_ROWS:
             on_progress(f"Read {read:,} rows of the {name}")
 
-    for row in store.changed_rows(after=after, tenants=(), on_skipped=count):
+    for row in store.changed_rows(RowFilter(after=after, on_skipped=count)):
         count(1)
         yield row
