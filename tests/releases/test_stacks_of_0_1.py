@@ -31,10 +31,15 @@ EXPIRY_DAYS_IN_0_1 = {
 }
 
 
+def earlier_upgrade_page(page):
+    """Return what the page's `git show` command prints."""
+    commit, path = re.search(r"^git show (\w+):(\S+/upgrade\.md)$", page, re.MULTILINE).groups()
+    return (files_at(commit, path) / path).read_text(encoding="utf-8")
+
+
 def follow_the_steps(stacks):
-    page = (DOCS / "deploy" / "upgrade.md").read_text(encoding="utf-8")
-    commit, path = re.search(r"^git show (\w+):(\S+)$", page, re.MULTILINE).groups()
-    steps = (files_at(commit, path) / path).read_text(encoding="utf-8").partition("## Start from 0.1")[2]
+    page_of_0_24 = earlier_upgrade_page((DOCS / "deploy" / "upgrade.md").read_text(encoding="utf-8"))
+    steps = earlier_upgrade_page(page_of_0_24).partition("## Start from 0.1")[2]
     (addition,) = re.findall(r"^    ```python\n(.*?)^    ```$", steps, re.DOTALL | re.MULTILINE)
     with (stacks / "documents_stack.py").open("a", encoding="utf-8") as file:
         file.write(textwrap.indent(textwrap.dedent(addition), " " * 8))
