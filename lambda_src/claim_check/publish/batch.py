@@ -21,7 +21,7 @@ from claim_check.publish import batching, windows
 from claim_check.publish.kept_ids import keep_id
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.preparation import Draft, Preparation, Prepared
-from claim_check.publish.sender import Answer, Published, Sender, Unpublished
+from claim_check.publish.sender import IdOrError, Published, Sender, Unpublished
 from claim_check.spec.limits import KIB
 
 WAVE: Final = 100
@@ -42,7 +42,7 @@ class _Wave:
     """A wave in flight: the events that couldn't be prepared, and a function that waits for the others' answers."""
 
     refused: list[tuple[Draft, ClaimCheckError]]
-    answers: Callable[[], list[list[tuple[Prepared, Answer]]]]
+    answers: Callable[[], list[list[tuple[Prepared, IdOrError]]]]
 
 
 class Batch:
@@ -106,7 +106,7 @@ class Batch:
         for index, (event, payload) in enumerate(window, start=len(self._results)):
             try:
                 progress = on_progress and partial(on_progress, index)
-                drafts[index] = self._preparation.draft(index, event, trace_header, progress, payload)
+                drafts[index] = self._preparation.draft(event, trace_header, progress, index=index, snapshot=payload)
             except ClaimCheckError as error:
                 self._record_failure(index, event, event.message_id, error)
         items = [batching.Item(index, 0, draft.group_id if self._fifo else None) for index, draft in drafts.items()]
@@ -141,7 +141,7 @@ class Batch:
         for call in wave.answers():
             for prepared, answer in call:
                 if isinstance(answer, str):
-                    result = self._sender.succeeded(prepared, answer)
+                    result = self._sender.record_success(prepared, answer)
                     self._results[prepared.draft.index] = result if self._keeps_bodies else _without_long_body(result)
                 else:
                     failed.append((prepared.draft, answer))
@@ -155,7 +155,7 @@ class Batch:
 
     def _record_failure(self, index: int, event: Event, message_id: str | None, error: ClaimCheckError) -> None:
         """Record that an event failed, without the traceback, whose frames would keep many payloads in memory."""
-        self._results[index] = self._sender.failed(event, message_id, error)
+        self._results[index] = self._sender.record_failure(event, message_id, error)
         chain: list[BaseException] = [error]
         for failure in chain:
             failure.__traceback__ = None

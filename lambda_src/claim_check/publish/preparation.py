@@ -1,11 +1,17 @@
-"""Turns an event into a message: assigns its IDs, and puts its payload either inline or in S3."""
+"""Turns an event into a message, in two steps.
+
+`Preparation.draft` assigns the event's IDs, without any I/O. `Preparation.prepare` then reads and hashes the payload.
+Small JSON goes inline. Anything else is uploaded to S3, and the message carries its claim.
+
+A ``wire_format`` other than ``claim-check`` is an option for consumers that use Amazon's Extended Client Libraries.
+"""
 
 import codecs
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, cast
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_event_bus, is_fifo
@@ -37,7 +43,7 @@ from claim_check.telemetry import span, trace_context
 lazy from claim_check.foreign import extended_client
 
 SMALL_BYTES: Final = 16 * KIB
-"""The largest inline payload that is prepared on the calling thread instead of in the pool."""
+"""The largest inline payload that a batch prepares on the calling thread."""
 
 _COMPRESSION_BYTES: Final = len('"compression":"gzip","uncompressedLength"') - len('"contentLength"')
 
@@ -49,23 +55,16 @@ _CHANGED_FILE: Final = (
     "or buffer, publish each event before you write the next one's content, or pass the content as bytes"
 )
 
-_TRACE_HEADER: Final = re.compile("Root=[!-~]{1,1000}", re.ASCII)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Prepared:
-    """A message that's ready to send. Its payload is either inline or already in S3."""
-
-    envelope: Envelope = field(repr=False)
-    payload: Inline | Claim = field(repr=False)
-    message: OutgoingMessage = field(repr=False)
-    size: int
-    draft: Draft = field(repr=False)
+_TRACE_HEADER: Final = re.compile("Root=[!-~]{1,1000}", re.ASCII)  # X-Ray's format; any other header is dropped
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
-    """An event whose IDs are assigned. ``payload`` is an error if reading a generator's event has already failed."""
+    """An event whose IDs are assigned, but whose payload isn't stored yet.
+
+    ``index`` is its position in a batch. ``payload`` is the event's own, unless a generator yielded the event. In that
+    case, it's a snapshot from the time of the ``yield``, or the error that prevented one.
+    """
 
     index: int
     event: Event
@@ -77,6 +76,17 @@ class Draft:
     trace_header: str | None
     trace_context: Mapping[str, str]
     on_progress: OnProgress | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Prepared:
+    """A message that's ready to send. Its payload is either inline or already in S3."""
+
+    envelope: Envelope = field(repr=False)
+    payload: Inline | Claim = field(repr=False)
+    message: OutgoingMessage = field(repr=False)
+    size: int
+    draft: Draft = field(repr=False)
 
 
 class Preparation:
@@ -91,22 +101,16 @@ class Preparation:
         self._writer = writer
         self._runtime = runtime
 
-    def prepare(self, draft: Draft, may_upload: Callable[[], bool] | None = None) -> Prepared:
-        """Store an event's payload and build its message. Raises the same errors as `claim_check.Producer.prepare`."""
-        prepared = self._prepare_draft(draft, may_upload)
-        if not isinstance(prepared, Prepared):
-            raise prepared
-        return prepared
-
     def draft(
         self,
-        index: int,
         event: Event,
-        trace_header: str | None,
-        on_progress: OnProgress | None,
-        payload: Readable | ClaimCheckError | None = None,
+        trace_header: str | None = None,
+        on_progress: OnProgress | None = None,
+        *,
+        index: int = 0,
+        snapshot: Readable | ClaimCheckError | None = None,
     ) -> Draft:
-        """Assign an event's IDs and message group. Raises `InvalidEvent` if the destination can't accept the event."""
+        """Assign an event's IDs and message group. Raise `InvalidEvent` if the destination can't accept the event."""
         if self.fifo and event.group_id is None:
             raise InvalidEvent(
                 "group_id",
@@ -121,15 +125,15 @@ class Preparation:
                 limit="no attributes",
                 fix="use domain_ref, which rules can match, too",
             )
-        published_to.get(set()).add(self.queue_url)
+        published_to.get(set()).add(self.queue_url)  # lets a consumer notice a handler that publishes to its own queue
+        # An event without an ID reuses the one from its last failed publish, so that a retry is only a duplicate.
         message_id = event.message_id or take_kept_id(event, self.queue_url) or self._runtime.new_id()
-        key = event.idempotency_key or message_id
         return Draft(
             index=index,
             event=event,
-            payload=event.payload if payload is None else payload,
+            payload=event.payload if snapshot is None else snapshot,
             message_id=message_id,
-            idempotency_key=key,
+            idempotency_key=event.idempotency_key or message_id,
             published_at=datetime.fromtimestamp(self._runtime.now(), UTC),
             group_id=self._message_group(event),
             trace_header=trace_header if trace_header and _TRACE_HEADER.fullmatch(trace_header) else None,
@@ -139,69 +143,58 @@ class Preparation:
 
     def _message_group(self, event: Event) -> str | None:
         if not event.group_id:
-            return event.tenant_id if self._settings.fair_queues else None
+            return event.tenant_id if self._settings.fair_queues else None  # SQS shares capacity fairly among groups
         if not self._settings.tenant_groups:
             return event.group_id
-        return object_keys.message_group(event.tenant_id, event.group_id)
+        return object_keys.message_group(event.tenant_id, event.group_id)  # prefixed, so tenants can't block each other
 
-    def prepare_all(self, drafts: Sequence[Draft], threads: ParallelCalls) -> list[Prepared | ClaimCheckError]:
-        """Build the drafts' messages, in order: small inline ones on this thread, and the others on ``threads``."""
-        small = [self._prepare_small(draft) for draft in drafts]
-        left = [draft for draft, prepared in zip(drafts, small, strict=True) if prepared is None]
-        others = iter(threads.map(self._prepare_draft, left))
-        return [prepared or next(others) for prepared in small]
+    def prepare(self, draft: Draft, may_upload: Callable[[], bool] | None = None) -> Prepared:
+        """Build an event's message, after uploading its payload if necessary. Raise only `ClaimCheckError`.
 
-    def _prepare_small(self, draft: Draft) -> Prepared | None:
-        payload = draft.payload
-        if not isinstance(payload, bytes) or len(payload) > min(SMALL_BYTES, self.max_payload_bytes):
-            return None
-        return self._prepare_inline(draft, payload_source.of_bytes(payload))
-
-    def _prepare_draft(self, draft: Draft, may_upload: Callable[[], bool] | None = None) -> Prepared | ClaimCheckError:
-        if isinstance(draft.payload, ClaimCheckError):
-            return draft.payload
+        The outbox passes ``may_upload``, which is called if the payload needs S3. If it returns False, nothing is
+        uploaded, and the message must never be sent.
+        """
+        payload = cast("Readable", draft.payload)  # `_prepare_in_batch` filters out errors
         try:
-            if draft.payload is draft.event.payload:  # otherwise it was checked and captured when it was yielded
-                require_own_content(draft.event)
-            with payload_source.opened(
-                draft.payload,
+            if payload is draft.event.payload:  # a snapshot was checked when it was taken
+                require_own_content(draft.event)  # raises if the caller has reused the file for another event
+            with payload_source.opened(  # checks the size, and computes the SHA-256
+                payload,
                 max_bytes=self.max_payload_bytes,
                 part_size=self._writer.part_size,
                 on_progress=draft.on_progress,
             ) as source:
-                if not _is_as_yielded(draft.payload, source):  # otherwise it was checked when it was yielded
+                if not _is_intact_snapshot(payload, source):
                     self.warn_of_changed_file(draft.event)
                 if inline := self._prepare_inline(draft, source):
                     return inline
                 if may_upload is not None and not may_upload():
-                    return self.message(draft, self._expected_claim(draft, source.content_length, source.sha256))
+                    return self.build_message(draft, self._expected_claim(draft, source.content_length, source.sha256))
                 return self._prepare_claim(draft, source)
-        except Exception as error:  # noqa: BLE001 - see `failure_of`
-            return failure_of(error)
-
-    def warn_of_changed_file(self, event: Event) -> None:
-        """Log a warning if an event's file has changed since the event was created.
-
-        The change isn't an error, because a program may create the event first and write the file afterward.
-        """
-        if file_has_changed(event):
-            self._runtime.telemetry.log("warning", _CHANGED_FILE, messageId=event.message_id)
+        except ClaimCheckError:
+            raise
+        except Exception as error:  # reading the caller's file object can raise anything
+            raise failure_of(error) from error
 
     def _prepare_inline(self, draft: Draft, source: PayloadSource) -> Prepared | None:
+        """Build a message that carries its payload, or return None if the payload has to go to S3."""
         if draft.event.sensitive or self._settings.inline == "never":
             return None
-        is_json = has_encoded_json(draft.event)
+        is_json = has_encoded_json(draft.event)  # what `Event.json` encoded doesn't have to be parsed again
         text = payload_source.json_text(source, draft.event.content_type, self._inline_limit, is_json=is_json)
-        if text is None:
+        if text is None:  # it's too long, or it isn't JSON
             return None
         if self._settings.wire_format != "claim-check" and not extended_client.fits_inline(text):
             return None
-        prepared = self.message(draft, Inline(content_type=draft.event.content_type, body=text))
+        prepared = self.build_message(draft, Inline(content_type=draft.event.content_type, body=text))
         return prepared if self.size(prepared) <= self._inline_limit else None
 
     def _prepare_claim(self, draft: Draft, source: PayloadSource) -> Prepared:
-        self.check_size(self.message(draft, self._expected_claim(draft, source.content_length)), CLAIM_SLACK_BYTES)
-        if self._settings.wire_format != "claim-check":
+        """Upload a payload, and build a message with its claim."""
+        # Check the size first, so that a message that can't be sent leaves no object behind.
+        expected = self.build_message(draft, self._expected_claim(draft, source.content_length))
+        self.check_size(expected, CLAIM_SLACK_BYTES)
+        if self._settings.wire_format != "claim-check":  # those clients read the object as plain text
             _require_utf8(source)
             source = replace(source, compressible=False)
         self._runtime.telemetry.log("debug", "storing the payload", messageId=draft.message_id)
@@ -215,9 +208,10 @@ class Preparation:
                 content_type=draft.event.content_type,
             )
         self._runtime.telemetry.log("debug", "payload stored", messageId=draft.message_id)
-        return self.message(draft, claim)
+        return self.build_message(draft, claim)
 
-    def message(self, draft: Draft, payload: Inline | Claim) -> Prepared:
+    def build_message(self, draft: Draft, payload: Inline | Claim) -> Prepared:
+        """Wrap an inline payload or a claim in an envelope, and the envelope in an SQS message."""
         event = draft.event
         envelope = Envelope(
             message_id=draft.message_id,
@@ -231,24 +225,27 @@ class Preparation:
             domain_ref=_domain_ref_of(event),
             payload=payload,
         )
-        marks: dict[str, MessageAttribute] = {}
-        if self._settings.wire_format == "claim-check":
+        wire_format = self._settings.wire_format
+        of_format: dict[str, MessageAttribute] = {}
+        if wire_format == "claim-check":
             body = encode(envelope)
         else:
-            body, marks = extended_client.encode(
-                envelope, legacy=self._settings.wire_format == "extended-client-legacy"
-            )
-        texts = {ATTRIBUTE_EVENT_TYPE: event.event_type, ATTRIBUTE_TENANT_ID: event.tenant_id, **event.attributes}
-        room = SQS_MAX_ATTRIBUTES - 1 - len(texts) - len(marks)  # one is reserved for a dead-letter reason
-        texts.update(list(draft.trace_context.items())[:room])
+            body, of_format = extended_client.encode(envelope, legacy=wire_format == "extended-client-legacy")
+        strings = {ATTRIBUTE_EVENT_TYPE: event.event_type, ATTRIBUTE_TENANT_ID: event.tenant_id, **event.attributes}
+        # SQS allows ten attributes. One stays free for a dead-letter reason, and tracing gets any that are left.
+        spare = SQS_MAX_ATTRIBUTES - 1 - len(strings) - len(of_format)
+        strings.update(list(draft.trace_context.items())[:spare])
+        attributes = {name: MessageAttribute(data_type="String", value=value) for name, value in strings.items()}
         message = OutgoingMessage(
             body=body,
-            attributes={name: MessageAttribute(data_type="String", value=text) for name, text in texts.items()} | marks,
+            attributes=attributes | of_format,
             group_id=draft.group_id,
             deduplication_id=envelope.deduplication_id if self.fifo else None,
             trace_header=draft.trace_header,
         )
         return Prepared(envelope=envelope, payload=payload, message=message, size=message.size, draft=draft)
+
+    # --- Checks. Skip from here on a first reading --------------------------------------------------------------------
 
     def size(self, prepared: Prepared) -> int:
         """Return a message's size in bytes, including the space reserved for a tracer's attributes."""
@@ -280,15 +277,41 @@ class Preparation:
             sha256=sha256,
         )
 
+    def warn_of_changed_file(self, event: Event) -> None:
+        """Warn if a file has changed since its event was created. That's allowed: a program may write it afterward."""
+        if file_has_changed(event):
+            self._runtime.telemetry.log("warning", _CHANGED_FILE, messageId=event.message_id)
+
+    # --- For `Producer.publish_batch` ---------------------------------------------------------------------------------
+
+    def prepare_all(self, drafts: Sequence[Draft], threads: ParallelCalls) -> list[Prepared | ClaimCheckError]:
+        """Return each draft's message or error, in order. Small inline ones aren't worth handing to ``threads``."""
+        small = [self._prepare_small(draft) for draft in drafts]
+        left = [draft for draft, prepared in zip(drafts, small, strict=True) if prepared is None]
+        others = iter(threads.map(self._prepare_in_batch, left))
+        return [prepared or next(others) for prepared in small]
+
+    def _prepare_small(self, draft: Draft) -> Prepared | None:
+        payload = draft.payload
+        if not isinstance(payload, bytes) or len(payload) > min(SMALL_BYTES, self.max_payload_bytes):
+            return None
+        return self._prepare_inline(draft, payload_source.of_bytes(payload))
+
+    def _prepare_in_batch(self, draft: Draft) -> Prepared | ClaimCheckError:
+        try:
+            return draft.payload if isinstance(draft.payload, ClaimCheckError) else self.prepare(draft)
+        except ClaimCheckError as error:  # one event's failure must not stop the others
+            return error
+
     def size_in_s3(self, prepared: Prepared) -> int | None:
         """Return the size that a message could have with its payload in S3, or None if the payload is already there."""
         if isinstance(prepared.payload, Claim):
             return None
         claim = self._expected_claim(prepared.draft, prepared.payload.content_length)
-        return self.size(self.message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
+        return self.size(self.build_message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
 
     def offload(self, prepared: Prepared) -> Prepared:
-        """Move an inline payload to S3. If that fails, it stays inline, and fewer messages fit in the request."""
+        """Move an inline payload to S3, so that more messages fit in one request. If that fails, it stays inline."""
         if isinstance(prepared.payload, Claim):
             return prepared
         try:
@@ -297,15 +320,16 @@ class Preparation:
             return prepared
 
 
-def _is_as_yielded(payload: Readable, source: PayloadSource) -> bool:
-    """Return whether a generator yielded the payload, and ``source`` has the content that it had then."""
-    if isinstance(payload, WatchedFile):
+def _is_intact_snapshot(payload: Readable, source: PayloadSource) -> bool:
+    """Return whether the payload is a generator's snapshot, and ``source`` still has the content that it had then."""
+    if isinstance(payload, WatchedFile):  # a path, with the size and hash that its file had
         return source.content_length == payload.length  # opening the source has verified these bytes
-    return isinstance(payload, Section)
+    return isinstance(payload, Section)  # a fixed range of an open file
 
 
 def _domain_ref_of(event: Event) -> dict[str, str | int]:
-    if isinstance(event, AcceptedEvent):
+    """Copy an event's ``domain_ref``. An application's event must not pass for one of the library's webhook events."""
+    if isinstance(event, AcceptedEvent):  # the library built it from a message that it received
         return dict(event.domain_ref)
     return ordinary_domain_ref(event.message_id, event.idempotency_key, event.domain_ref)
 
