@@ -48,9 +48,8 @@ def migrate(
             for line in text.splitlines():
                 terminal.echo(line)
         return
-    with terminal.exit_codes():
-        url = database or discover().database_url(target)
-        version = migrations.migrate(postgres.database(url))
+    url = database or discover().database_url(target)
+    version = migrations.migrate(postgres.database(url))
     terminal.echo(f"The tables are at version {version}.")
 
 

@@ -91,9 +91,12 @@ def pass_down(group: Any, command: Any) -> None:
 
 
 def _invoke(invoke: Callable[[typer.Context], object], context: typer.Context) -> object:
-    with ExitStack() as until_return:
-        with terminal.exit_codes():
-            command = _apply(context, _until_exit if owns_process(context) else until_return)
+    """Run a command, and turn its expected errors into exit codes.
+
+    A command has its own `terminal.exit_codes` only for another code or a hint, or to act on the error afterward.
+    """
+    with ExitStack() as until_return, terminal.exit_codes():
+        command = _apply(context, _until_exit if owns_process(context) else until_return)
         name = context.command_path.removeprefix(context.find_root().command_path).strip()
         with running(command), reporting_interruption(name):
             return invoke(context)

@@ -259,14 +259,13 @@ def skip(
 
     Exits with 0 on success, 1 on an AWS error, and 2 if there is no such event.
     """
-    with terminal.exit_codes():
-        settings = discover().one(Consumer, target).settings
-        plan = plan_skip(settings, identity, tenant=tenant)
-        if plan.is_warning:  # warn before anything is lost, even with --json
-            terminal.warn(plan.notice)
-        name_account(settings.queue_url)
-        if not dry_run:
-            plan = plan.run(note)
+    settings = discover().one(Consumer, target).settings
+    plan = plan_skip(settings, identity, tenant=tenant)
+    if plan.is_warning:  # warn before anything is lost, even with --json
+        terminal.warn(plan.notice)
+    name_account(settings.queue_url)
+    if not dry_run:
+        plan = plan.run(note)
     row, deadlines = plan.row, plan.deadlines
     lines = [*_next_steps(row, settings, plan.now), before_skip(row, settings)] if dry_run and not as_json else []
     if not plan.is_warning:
@@ -380,7 +379,7 @@ def rerun(
     """
     if before is None and not identity and former is None:
         raise typer.BadParameter("pass --before, or name a skipped or dead-lettered event with --id, or pass --from")
-    with terminal.exit_codes(), exit_on_sigterm():
+    with exit_on_sigterm():
         consumer = discover().one(Consumer, target)
         name_account(consumer.settings.queue_url)
         selection = Selection(

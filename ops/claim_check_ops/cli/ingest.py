@@ -106,10 +106,9 @@ def show(
 
     Exits with 0 on success, 1 if there is no row or DynamoDB fails, and 2 on a usage error.
     """
-    with terminal.exit_codes():
-        settings = discover().one(Ledger, target).settings
-        key = key.removeprefix(f"s3://{settings.bucket}/")
-        row = DynamoDbLedger(shared().dynamodb, settings.ledger_table).read(bucket=settings.bucket, key=key)
+    settings = discover().one(Ledger, target).settings
+    key = key.removeprefix(f"s3://{settings.bucket}/")
+    row = DynamoDbLedger(shared().dynamodb, settings.ledger_table).read(bucket=settings.bucket, key=key)
     if row is None and key.startswith("s3://"):
         fix = "select that bucket's ingest with --ingest"
         terminal.warn(f"{key} is not an object in this ingest's bucket, {settings.bucket}. Fix: {fix}")

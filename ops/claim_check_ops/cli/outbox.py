@@ -164,7 +164,7 @@ def relay(
 
     Exits with 0 after a signal, 1 if the table rejects its requests, and 2 if a setting is invalid.
     """
-    with exit_codes(), health(health_file) as alive:
+    with health(health_file) as alive:
         sweep = Sweep(wiring.relay(RelaySettings.from_environment(os.environ)), alive=alive)
         with stopped_by_signals(sweep.relay.stop):
             sweep.follow()

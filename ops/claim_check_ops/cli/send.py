@@ -161,41 +161,39 @@ def send(
     """
     _check_files(files, for_one={"--id": message_id, "--idempotency-key": idempotency_key})
     catalog = discover()
-    with terminal.exit_codes():
-        # Other commands select a pipeline with --consumer, so it does that here too. If the destination is already
-        # known, it only names the consumer to wait for, because sending to its queue would bypass other subscribers.
-        is_chosen = pipeline or function or queue_url or topic is not None
-        if consumer is not None and (consumer == pipeline or not (is_chosen or is_destination_implied(catalog))):
-            pipeline = consumer
-            consumer = consumer if wait else None
+    # Other commands select a pipeline with --consumer, so it does that here too. If the destination is already
+    # known, it only names the consumer to wait for, because sending to its queue would bypass other subscribers.
+    is_chosen = pipeline or function or queue_url or topic is not None
+    if consumer is not None and (consumer == pipeline or not (is_chosen or is_destination_implied(catalog))):
+        pipeline = consumer
+        consumer = consumer if wait else None
     for option, value in (("--timeout", timeout), ("--consumer", consumer)):
         if value is not None and not wait:
             raise typer.BadParameter("has no effect without --wait. Fix: add --wait", param_hint=option)
-    with terminal.exit_codes():
-        settings = producer_settings(
-            catalog,
-            function=function,
-            queue_url=queue_url,
-            bucket=bucket,
-            wire_format=wire_format,
-            pipeline=pipeline,
-            topic=topic,
-        )
-        if is_fifo(settings.queue_url) and group is None:
-            raise typer.BadParameter("is required for FIFO queues", param_hint="--group")
-        checked = checked_files(
-            files,
-            max_bytes=settings.max_payload_bytes,
-            content_type=content_type,
-            message_id=message_id,
-            idempotency_key=idempotency_key,
-            tenant_id=tenant,
-            event_type=event_type,
-            event_version=event_version,
-            group_id=group,
-            sensitive=sensitive,
-        )
-        producer = _producer(settings)
+    settings = producer_settings(
+        catalog,
+        function=function,
+        queue_url=queue_url,
+        bucket=bucket,
+        wire_format=wire_format,
+        pipeline=pipeline,
+        topic=topic,
+    )
+    if is_fifo(settings.queue_url) and group is None:
+        raise typer.BadParameter("is required for FIFO queues", param_hint="--group")
+    checked = checked_files(
+        files,
+        max_bytes=settings.max_payload_bytes,
+        content_type=content_type,
+        message_id=message_id,
+        idempotency_key=idempotency_key,
+        tenant_id=tenant,
+        event_type=event_type,
+        event_version=event_version,
+        group_id=group,
+        sensitive=sensitive,
+    )
+    producer = _producer(settings)
     awaited = None
     if wait:
         with terminal.exit_codes(

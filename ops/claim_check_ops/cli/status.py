@@ -87,15 +87,14 @@ def status(
     couldn't be read, or on a usage error.
     """
     cache = MinuteCache(local=running_command().local)
-    with terminal.exit_codes():
-        one_name(stack=stack, consumer=consumer)
-        one_name(stack=stack, function=function)
+    one_name(stack=stack, consumer=consumer)
+    one_name(stack=stack, function=function)
     target = Target(name=consumer, function=function)
     is_limited = stack is None and discover().is_limited_by_shell(target)
 
     def refresh() -> State:
         with new_inventory(terminal.warn), cache.in_use():
-            with terminal.exit_codes(failed=terminal.WRONG_USE):
+            with terminal.exit_codes(failed=terminal.WRONG_USE):  # here, so that `_watch` outlasts an error
                 result = collect_status(target, stack=stack, stuck_after=stuck_after)
             terminal.show(
                 lambda: {**result.document(), "limitedByShell": is_limited},

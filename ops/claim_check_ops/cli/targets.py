@@ -12,7 +12,6 @@ from typing import Annotated, Any
 import typer
 
 from claim_check_ops.discovery.catalog import Target, one_name
-from claim_check_ops.shell import terminal
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,11 +35,10 @@ def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
 
     @wraps(command)
     def run(**options: Any) -> None:
-        with terminal.exit_codes():
-            built = {
-                name: group.build(**{one.name: options.pop(one.name) for one in _parameters(group.build)})
-                for name, group in groups.items()
-            }
+        built = {
+            name: group.build(**{one.name: options.pop(one.name) for one in _parameters(group.build)})
+            for name, group in groups.items()
+        }
         command(**options, **built)
 
     vars(run)["__signature__"] = inspect.Signature(parameters)

@@ -41,7 +41,6 @@ def ui(
     Exits with 0, or with 2 on a usage error.
     """
     with (
-        terminal.exit_codes(),
         exit_on_sigterm(),
         suppress(KeyboardInterrupt),
         running(_with_region_in_use(running_command())),

@@ -67,8 +67,7 @@ def verify(
     Exits with 0 if every check passes, 1 if any fails, and 2 on a usage error. If you interrupt the checks, the
     command still cleans up, and the unfinished ones count as failed.
     """
-    with terminal.exit_codes():
-        plan = plan_for(stack, other_subscribers=other_subscribers)
+    plan = plan_for(stack, other_subscribers=other_subscribers)
     with exit_on_sigterm(), terminal.progress(Console(stderr=True), f"Waiting for test events in {stack}"):
         plan.run(timeout=timeout)
     _show(plan, as_json=as_json)

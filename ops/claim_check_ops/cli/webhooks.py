@@ -111,11 +111,10 @@ def add(
 
     Exits with 0 on success, 1 on an AWS error, and 2 on a usage error.
     """
-    with exit_codes():
-        consumer = discover().one(Webhooks, target)
-        endpoint, secrets = webhooks.add_endpoint(
-            consumer, tenant, url, endpoint_id=endpoint_id, event_types=event_types or ()
-        )
+    consumer = discover().one(Webhooks, target)
+    endpoint, secrets = webhooks.add_endpoint(
+        consumer, tenant, url, endpoint_id=endpoint_id, event_types=event_types or ()
+    )
     name = endpoint.endpoint_id
     received = (
         f"only these event types: {', '.join(endpoint.event_types)}" if endpoint.event_types else "all event types"
@@ -139,17 +138,15 @@ def remove(
 
     Exits with 0 if the endpoint was removed, 1 if it was not, even in a preview, and 2 on a usage error.
     """
-    with exit_codes():
-        consumer = discover().one(Webhooks, target)
-        name_account(consumer.function.role or "")
-        endpoint = webhooks.find_endpoint(consumer, tenant, endpoint_id)
-        if endpoint is not None and not dry_run:
-            webhooks.remove_endpoint(consumer, tenant, endpoint_id)
-            return
+    consumer = discover().one(Webhooks, target)
+    name_account(consumer.function.role or "")
+    endpoint = webhooks.find_endpoint(consumer, tenant, endpoint_id)
     if endpoint is None:
         listing = suggest("webhooks list", consumer=consumer.service)
         terminal.warn(f"Tenant {tenant} has no endpoint {endpoint_id}. Fix: see `{listing}`")
-    else:
+        raise typer.Exit(terminal.FAILED)
+    if dry_run:
         advice = "Nothing was removed. To remove this endpoint, and drop the events that are waiting for it, add --go."
         terminal.show_text(_endpoints_table([endpoint]), advice)
-    raise typer.Exit(terminal.FAILED)
+        raise typer.Exit(terminal.FAILED)
+    webhooks.remove_endpoint(consumer, tenant, endpoint_id)

@@ -104,6 +104,7 @@ def worker(
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace", line_buffering=True, write_through=False)
     sys.path.insert(0, str(Path.cwd()))
     forced_exit = ForcedExit(owns_process=processes == 1 and owns_process(context))  # a parent runs no handler
+    # A forced exit needs the error's exit code.
     with forced_exit.on_failure(), exit_codes(), health(health_file) as alive, terminable_pools():
         deployed = None if consumer is None else discover().one(Consumer, Target(name=consumer)).function
         settings = worker_settings(deployed, options)

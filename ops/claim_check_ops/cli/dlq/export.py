@@ -59,8 +59,7 @@ def export(
     Exits with 0 on success, 1 if the message was not found, its payload could not be saved, or an AWS request fails,
     2 on a usage error, and 130 if interrupted.
     """
-    with terminal.exit_codes():
-        check_new(folder)
+    check_new(folder)
     with opened(target, queue, required=False) as dlq:
         sample, message = find_message(dlq, identity)
         with terminal.progress(Console(stderr=True), f"Exporting {format_size(message.payload_bytes)}"):

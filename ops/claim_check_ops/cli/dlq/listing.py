@@ -14,7 +14,7 @@ from claim_check_ops.operations.defaults import DEFAULT_SAMPLE
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
 from claim_check_ops.shell.text import counted, format_duration, format_size
-lazy from claim_check_ops.cli.dlq.queue import dlq_exit_codes, exit_if_incomplete, opened, warn_of_unseen
+lazy from claim_check_ops.cli.dlq.queue import exit_if_incomplete, holding_messages, opened, warn_of_unseen
 lazy from claim_check_ops.cli.observer import TerminalObserver
 lazy from claim_check_ops.operations.dlq import views
 lazy from claim_check_ops.operations.dlq.groups import Group, Replaceable
@@ -95,11 +95,10 @@ def list_(
         reveal=reveal,
     )
     describe = partial(_listing_parts, is_filtered=selection != Selection(), reveal=reveal)
-    with terminal.exit_codes():
-        names_queue = not target.is_empty or queue != QueueOptions(archive=queue.archive)
-        consumers = [] if names_queue else several_consumers()
+    names_queue = not target.is_empty or queue != QueueOptions(archive=queue.archive)
+    consumers = [] if names_queue else several_consumers()
     if consumers:
-        with dlq_exit_codes():
+        with holding_messages():
             listings = [list_consumer(one, read, TerminalObserver(), archive=queue.archive) for one in consumers]
         _show_consumers(listings, describe, selection, as_json=as_json)
         return

@@ -18,8 +18,9 @@ from claim_check_ops.shell.signals import exit_on_sigterm
 
 
 @contextmanager
-def dlq_exit_codes() -> Iterator[None]:
-    with terminal.exit_codes(), exit_on_sigterm():
+def holding_messages() -> Iterator[None]:
+    """Wrap a read of dead letters, which ends with a report if it's interrupted, or finds no message with an ID."""
+    with exit_on_sigterm():
         try:
             yield
         except NoSuchMessage as error:
@@ -32,10 +33,10 @@ def dlq_exit_codes() -> Iterator[None]:
 
 @contextmanager
 def opened(target: Target, queue: QueueOptions, *, required: bool = True) -> Iterator[DeadLetterQueue]:
-    with terminal.exit_codes(), exit_on_sigterm():
+    with exit_on_sigterm():
         dlq = find_dlq(target, queue.dlq_url, queue.archive_bucket, archive=queue.archive, required=required)
         name_account(dlq.url)
-    with dlq_exit_codes():
+    with holding_messages():
         yield replace(dlq, source_queue=queue.source_queue, observer=TerminalObserver())
 
 

@@ -126,3 +126,8 @@ def test_the_consoles_pages_share_their_reads_except_on_the_emulator(account, lo
 def test_watch_outlasts_a_throttled_listing_after_its_first_success(account, failures, code, shown):
     exit_code, states, errors = account.watch(failures)
     assert (exit_code, states, errors.count("TooManyRequestsException")) == (code, ["healthy"] * shown, 1)
+
+
+def test_an_aws_error_ends_only_the_first_refresh_and_exits_with_2(account):
+    assert account.watch([None, "sqs", None])[:2] == (0, ["healthy", "healthy"])
+    assert account.watch(["sqs", None])[:2] == (2, [])
