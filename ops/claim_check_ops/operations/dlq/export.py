@@ -44,7 +44,7 @@ from claim_check_ops.operations.dlq.ingests import DeadLetteredNotification
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.operations.dlq.selecting import NoSuchMessage, check_other_tenants, messages_with_id
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.lookup import END_OF_TIME, EventIds, find, tenant_of
+from claim_check_ops.operations.events.lookup import find, several_tenants, tenant_of
 from claim_check_ops.shell.suggestions import suggest
 
 _INCOMPLETE_FILE: Final = "incomplete"
@@ -99,14 +99,15 @@ def find_message(dlq: DeadLetterQueue, identity: str) -> tuple[Sample, DeadLette
 def _kept_in_inbox(dlq: DeadLetterQueue, identity: str) -> list[DeadLetteredMessage]:
     settings = dlq.settings
     blocks = settings.dlq_url is None
-    rows = find(dlq.inbox, identity, consumer=settings.consumer, tenant=None)
+    rows = find(dlq.inbox, identity, consumer=settings.consumer)
     if blocks and not any(identity in {row.key, row.sqs_message_id} for row in rows):  # other IDs aren't unique
-        completed = dlq.inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)
-        rows = list({row.key: row for row in (*rows, *filter(EventIds([identity]).of, completed))}.values())
+        completed = find(dlq.inbox, identity, consumer=settings.consumer, places=["completed"])
+        rows = list({row.key: row for row in (*rows, *completed)}.values())
     rows = [row for row in rows if _can_be_exported(row, blocks=blocks)]
-    if len(set(map(tenant_of, rows))) > 1:
+    tenants = set(map(tenant_of, rows))
+    if len(tenants) > 1:
         choices = ", ".join(sorted(f"{shlex.quote(row.key)} (tenant {tenant_of(row)})" for row in rows))
-        raise InvalidSetting(f"{identity} is ambiguous: several tenants use this ID. Fix: name one of these: {choices}")
+        raise InvalidSetting(f"{identity}: {several_tenants(tenants)}. Fix: name one of these: {choices}")
     kept = [row for row in rows if row.kept_message.is_readable]
     if rows and not kept:
         raise NotExported(f"The inbox has no copy of {identity}: {why_no_copy(rows[0], settings)}")

@@ -7,12 +7,11 @@ operator means may have completed by now, or SQS may not have returned its messa
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
-from itertools import chain, islice
 
 from botocore.exceptions import ClientError
 
 from claim_check.errors import ClaimCheckError, InvalidSetting
-from claim_check.inbox import InboxRow, Status
+from claim_check.inbox import Status
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
 from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Observer, Sample
@@ -20,7 +19,7 @@ from claim_check_ops.operations.dlq.uploads import dropped_original
 from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.events.advice import next_step
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.lookup import END_OF_TIME, EventIds, find, tenant_of
+from claim_check_ops.operations.events.lookup import EventIds, TooManyRows, find, several_tenants, tenant_of
 from claim_check_ops.operations.events.selection import Selection, if_expired
 from claim_check_ops.shell.suggestions import suggest
 
@@ -151,18 +150,18 @@ def check_other_tenants(
     if not in_doubt:
         return
     try:
-        rows = list(islice(dlq.inbox.open_rows(dlq.settings.consumer), MAX_LOOKUP_ROWS))
+        rows = find(dlq.inbox, *in_doubt, consumer=dlq.settings.consumer, places=["unfinished"])
     except ClaimCheckError, ClientError:  # permission to search the inbox is optional
         dlq.observer.warn("Warning: The inbox could not be searched for other tenants with this ID.")
         return
     for identity, tenants in in_doubt.items():
-        others = _of_other_tenants(rows, identity, tenants)
-        names = ", ".join(sorted(tenants | set(map(tenant_of, others))))
+        named = EventIds([identity])
+        others = [row for row in rows if named.of(row) and tenant_of(row) not in tenants]
+        problem = several_tenants(tenants.union(map(tenant_of, others)))
         if unseen and any(row.status is Status.DEAD_LETTERED for row in others):
-            raise InvalidSetting(f"--id {identity}: several tenants have this ID: {names}. Fix: add --tenant")
+            raise InvalidSetting(f"--id {identity}: {problem}. Fix: add --tenant")
         if others:
-            selected_names = ", ".join(sorted(tenants))
-            dlq.observer.warn(f"Warning: {names} all use the ID {identity}. Selected: {selected_names}.")
+            dlq.observer.warn(f"Warning: {identity}: {problem}. Selected: {', '.join(sorted(tenants))}.")
 
 
 def _tenants_in_doubt(dlq: DeadLetterQueue, identity: str, named: Sequence[DeadLetteredMessage]) -> set[str]:
@@ -181,20 +180,13 @@ def _tenants_in_doubt(dlq: DeadLetterQueue, identity: str, named: Sequence[DeadL
 def _doubt(dlq: DeadLetterQueue, identity: str, tenants: set[str], *, unseen: int) -> str | None:
     if unseen:
         return f"another tenant may use this ID too, because about {unseen:,} dead-lettered messages were not received"
-    consumer = dlq.settings.consumer
+    doubt = None
     try:
-        unfinished = dlq.inbox.open_rows(consumer)
-        completed = dlq.inbox.completed_rows(consumer, after=0, before=END_OF_TIME)
-        rows = list(islice(chain(unfinished, completed), MAX_LOOKUP_ROWS + 1))
+        rows = find(dlq.inbox, identity, consumer=dlq.settings.consumer, places=["all"])
+    except TooManyRows as error:
+        rows = error.found
+        doubt = f"another tenant may use this ID too, and the inbox has more than {MAX_LOOKUP_ROWS:,} rows to search"
     except ClaimCheckError, ClientError:
         return "another tenant may use this ID too, and the inbox could not be searched"
-    if others := _of_other_tenants(rows, identity, tenants):
-        return f"several tenants use this ID: {', '.join(sorted(tenants | set(map(tenant_of, others))))}"
-    if len(rows) > MAX_LOOKUP_ROWS:
-        return f"another tenant may use this ID too, and the inbox has more than {MAX_LOOKUP_ROWS:,} rows to search"
-    return None
-
-
-def _of_other_tenants(rows: Sequence[InboxRow], identity: str, tenants: set[str]) -> list[InboxRow]:
-    ids = EventIds([identity])
-    return [row for row in rows if ids.of(row) and tenant_of(row) not in tenants]
+    known = tenants.union(map(tenant_of, rows))
+    return doubt if known == tenants else several_tenants(known)

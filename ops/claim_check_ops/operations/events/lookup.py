@@ -1,10 +1,15 @@
-"""Finds the inbox rows that match an ID."""
+"""Finds the inbox rows that an operator means by an ID.
+
+An event ID is unique only within a tenant, and its row's key needs that tenant. Any other lookup is a search, so each
+caller of `find` chooses the places that are worth their cost.
+"""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
-from itertools import islice, product
-from typing import Final
+from functools import partial
+from itertools import chain, islice, product
+from typing import Final, Literal
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -20,6 +25,24 @@ NO_TENANT: Final = "-"
 
 END_OF_TIME: Final = 2.0**33
 """A far-future timestamp that both DynamoDB and PostgreSQL accept as the upper bound of `completed_rows`."""
+
+type Place = Literal["keys", "unfinished", "some completed", "completed", "all"]
+"""Where `find` looks.
+
+- ``keys``: Rows by their key. Without the tenant, this finds only a row key or a rejected message's SQS message ID.
+- ``unfinished``: The first ``max_rows`` unfinished rows, from an index.
+- ``some completed``: The completed rows among the table's first ``max_rows``. Errors are ignored, so it's only a hint.
+- ``completed``: Every completed row, however long the scan takes.
+- ``all``: Every row, to rule out other tenants. It raises `TooManyRows` after ``max_rows``, so it fails on a large
+  inbox, and is no use to a command that must work there.
+"""
+
+
+class TooManyRows(Exception):
+    """A search of all rows has reached its limit. ``found`` has its matches until then."""
+
+    def __init__(self, found: list[InboxRow]) -> None:
+        self.found = found
 
 
 def tenant_of(row: InboxRow) -> str:
@@ -66,33 +89,53 @@ class EventIds:
 
 
 def find(
-    reader: InboxReader,
-    identity: str,
-    *,
+    store: InboxStore,
+    *ids: str,
     consumer: str,
-    tenant: str | None,
+    tenant: str | None = None,
+    places: Sequence[Place] = ("keys", "unfinished"),
     max_rows: int = MAX_LOOKUP_ROWS,
     with_rejections: bool = False,
 ) -> list[InboxRow]:
-    """Find a consumer's rows for an ID by key lookup or, failing that, by searching its unfinished rows.
+    """Return a consumer's rows with these IDs, from the first of the ``places`` that has any.
 
     A rejected message can have the same ID as an event, but is stored in a separate row. Pass ``with_rejections`` to
     get that row too, if the rejected message is blocking its FIFO group.
     """
-    ids = EventIds([identity])
+    wanted = EventIds(ids)
+    meant = partial(_matching, wanted, consumer, tenant)
+    for place in places:
+        match place:
+            case "keys":
+                found = meant(wanted.rows_by_key(store, [consumer], [] if tenant is None else [tenant]))
+                if found and with_rejections and tenant is not None:
+                    failed = meant(islice(store.open_rows(consumer, state="FAILED"), max_rows))
+                    keys = {row.key for row in found}
+                    found += [row for row in failed if row.is_rejection and row.key not in keys]
+            case "unfinished":
+                found = meant(islice(store.open_rows(consumer), max_rows))
+            case "some completed":
+                rows = some_completed_rows(store, consumer, after=0.0, max_rows=max_rows)
+                found = meant(row for row in rows if row.status is not Status.WITHDRAWN)
+            case "completed":
+                found = meant(store.completed_rows(consumer, after=0, before=END_OF_TIME))
+            case "all":
+                every = chain(store.open_rows(consumer), store.completed_rows(consumer, after=0, before=END_OF_TIME))
+                found = meant(islice(every, max_rows))
+                if next(every, None) is not None:
+                    raise TooManyRows(found)
+        if found:
+            return found
+    return []
 
-    def meant(rows: Iterable[InboxRow]) -> list[InboxRow]:
-        return [row for row in rows if row.consumer == consumer and tenant in {None, tenant_of(row)} and ids.of(row)]
 
-    tenants = [] if tenant is None else [tenant]
-    rows = meant(ids.rows_by_key(reader, [consumer], tenants))
-    if not rows:
-        return meant(islice(reader.open_rows(consumer), max_rows))
-    if with_rejections and tenants:
-        failed = islice(reader.open_rows(consumer, state="FAILED"), max_rows)
-        keys = {row.key for row in rows}
-        rows += [row for row in meant(failed) if row.is_rejection and row.key not in keys]
-    return rows
+def _matching(ids: EventIds, consumer: str, tenant: str | None, rows: Iterable[InboxRow]) -> list[InboxRow]:
+    return [row for row in rows if row.consumer == consumer and tenant in {None, tenant_of(row)} and ids.of(row)]
+
+
+def several_tenants(tenants: Iterable[str]) -> str:
+    """Say why an ID is ambiguous."""
+    return f"several tenants use this ID: {', '.join(sorted(tenants))}"
 
 
 class _LimitReached(Exception):
@@ -119,13 +162,3 @@ def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_r
             if row.consumer == consumer and row.is_completed and row.linked_id is None:
                 found.append(row)
     return found
-
-
-def find_completed(
-    store: InboxStore, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_LOOKUP_ROWS
-) -> list[InboxRow]:
-    ids = EventIds([identity])
-    rows = some_completed_rows(store, consumer, after=0.0, max_rows=max_rows)
-    return [
-        row for row in rows if ids.of(row) and tenant in {None, tenant_of(row)} and row.status is not Status.WITHDRAWN
-    ]

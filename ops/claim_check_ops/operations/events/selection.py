@@ -14,7 +14,7 @@ from claim_check_ops.shell.text import counted
 lazy from claim_check.inbox import InboxRow, Status
 lazy from claim_check.outbox.rows import OutboxRow
 lazy from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-lazy from claim_check_ops.operations.events.lookup import EventIds, tenant_of
+lazy from claim_check_ops.operations.events.lookup import EventIds, several_tenants, tenant_of
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -107,8 +107,7 @@ class Selection:
                 tenants[identity].add(tenant)
         for identity in self.ids:
             if len(tenants[identity]) > 1:
-                names = ", ".join(sorted(tenants[identity]))
-                raise InvalidSetting(f"--id {identity}: several tenants have this ID: {names}. Fix: add --tenant")
+                raise InvalidSetting(f"--id {identity}: {several_tenants(tenants[identity])}. Fix: add --tenant")
 
     def ids_not_among(self, seen: Collection[str]) -> list[str]:
         """Return the selected IDs that aren't in ``seen``, which must have every ID of each message that was found."""

@@ -167,7 +167,7 @@ def test_export_rejects_an_id_shared_by_a_skipped_event_and_a_failing_event_of_a
             pipeline.run("inbox", "skip", "e-1", "--go")
             pipeline.settle()
     printed = pipeline.run("dlq", "export", "e-1", "case", code=2)
-    assert "e-1 is ambiguous" in printed
+    assert "e-1: several tenants use this ID" in printed
     assert not Path("case").exists()
     assert len(world.table.rows) == 2
     for event in world.table.rows.values():

@@ -367,7 +367,7 @@ def test_the_show_and_delete_commands_warn_when_two_tenants_share_an_event_id(wo
     run("delete", "--id", "file", "--go")
     fail_for(world, "other")
     for command in (("show", "file"), ("delete", "--id", "file")):
-        assert "all use the ID file. Selected: other" in run(*command)
+        assert "use this ID: other, t-1. Selected: other" in run(*command)
 
 
 # --- Warnings -------------------------------------------------------------------------------------------------------
