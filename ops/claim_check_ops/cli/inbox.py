@@ -336,23 +336,8 @@ def rerun(
     With only --id, a skipped or dead-lettered event is processed, even if its message has expired from the dead-letter
     queue. A partial load resumes after its last committed item.
 
-    Use --from after you restore a database from a backup, to process the events that the backup lacks. Pass the former
-    inbox, which the consumer used until the restore. The former inbox is read in full, and isn't changed. The command
-    sends the events that are completed in the former inbox but not in the live inbox, in the order in which they were
-    last completed. It sends a dead-lettered event only if you name the event with --id.
-
-    With --from, an event is left out if either inbox records it as erased, skipped, or deleted. If the live inbox has
-    no row for such an event, --go copies the row from the former inbox. The copied row makes the consumer ignore an
-    erased or skipped event that is published again. If an outbox is about to send the event, its row is copied even if
-    your filters exclude it.
-
-    With --from, an event is also left out if its ID has been reused for other content, if an outbox has staged its
-    content again under a new ID, or if it would overtake an event of its FIFO group that's waiting in an outbox. The
-    command warns you, and exits with 1, if a FIFO group loses its order, or if an outbox sends to this consumer and
-    doesn't have an event. It still sends those events, so read the preview first.
-
-    After a restore, run this command before you erase or delete any events. An erasure or deletion is recorded in the
-    event's row, and the restored inbox may lack that row. Without that record, this command could bring the event back.
+    After you restore a database from a backup, --from processes the events that the backup lacks. Follow "Restore a
+    database" in docs/operate/recovery.md, and don't erase or delete any events until then, or they could come back.
 
     One message is sent first, as a test. On a FIFO queue, each message joins the end of its message group. To continue
     after an interruption, run the same command again. Unless you pass both --id and --tenant, the whole inbox is read.
