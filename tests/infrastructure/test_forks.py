@@ -19,6 +19,7 @@ from aws_cdk.assertions import Template
 
 import claim_check_cdk as package
 from tests.releases.released_code import NEWEST, files_of
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     PROJECT,
     acknowledged,
@@ -117,13 +118,18 @@ def test_the_fork_has_the_same_template_and_acknowledgments_as_the_package(fork)
 @pytest.mark.parametrize(
     "of_queue, of_bucket, override, rule",
     [
-        ({}, {"expiration": days(39)}, None, None),
+        ({}, {"expiration": days(RETENTION_DAYS)}, None, None),
         ({}, {"lifecycle_rules": [s3.LifecycleRule(prefix="reports/", expiration=days(1))]}, None, None),
-        ({}, {"lifecycle_rules": [s3.LifecycleRule(expiration=days(38))]}, None, "payload-retention"),
+        ({}, {"lifecycle_rules": [s3.LifecycleRule(expiration=days(RETENTION_DAYS - 1))]}, None, "payload-retention"),
         ({}, {"lifecycle_rules": [s3.LifecycleRule(transitions=GLACIER)]}, None, "payload-retention"),
         ({}, {}, ("Queue/Queue", "MessageRetentionPeriod", 5 * 86_400), "payload-retention"),
         ({}, {}, ("Queue/Queue", "MessageRetentionPeriod", {"Ref": "AWS::StackName"}), "payload-retention"),
-        ({}, {}, ("Bucket/Bucket", "LifecycleConfiguration.Rules.0.ExpirationInDays", 38), "payload-retention"),
+        (
+            {},
+            {},
+            ("Bucket/Bucket", "LifecycleConfiguration.Rules.0.ExpirationInDays", RETENTION_DAYS - 1),
+            "payload-retention",
+        ),
         ({"retention": days(5), "dead_letter_retention": days(4)}, {}, None, "dead-letter-queue"),
         ({"retention": cdk.Duration.minutes(30)}, {}, None, "message-retention"),
         ({"visibility_timeout": cdk.Duration.minutes(5)}, {}, None, "visibility-too-short"),
@@ -140,8 +146,9 @@ def test_the_fork_alone_refuses_the_same_retentions_as_the_package(fork, of_queu
 
 def test_the_fork_alone_refuses_a_short_expiration_and_an_edit_that_outlasts_it(fork):
     stack = make_stack(flags=False, bundling=False)
-    fork.PayloadBucket(stack, "Bucket", expiration=days(38)).retain_for(fork.MessageQueue(stack, "Queue"))
-    with pytest.raises(RuntimeError, match="expiration = 38 d: must be at least 39 d"):
+    payloads = fork.PayloadBucket(stack, "Bucket", expiration=days(RETENTION_DAYS - 1))
+    payloads.retain_for(fork.MessageQueue(stack, "Queue"))
+    with pytest.raises(RuntimeError, match=f"expiration = {RETENTION_DAYS - 1} d: must be at least {RETENTION_DAYS} d"):
         Template.from_stack(stack)
 
     stack = make_stack(flags=False, bundling=False)
@@ -333,7 +340,7 @@ def test_a_buckets_own_access_logs_arrive_unless_the_argument_would_replace_them
     stack = make_stack(bundling=False)
     logs = package.AccessLogBucket(stack, "Logs").bucket
     bucket = edited(package.PayloadBucket, "enforce_ssl=True,", "enforce_ssl=True, server_access_logs_prefix='own/',")
-    bucket(stack, "Bucket", expiration=days(39), access_logs_bucket=logs if has_argument else None)
+    bucket(stack, "Bucket", expiration=days(RETENTION_DAYS), access_logs_bucket=logs if has_argument else None)
     if has_argument:
         assert rules_broken_in(stack) == {"ignored-setting"}
     else:

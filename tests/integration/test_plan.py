@@ -41,6 +41,7 @@ from docs import generate_costs
 from tests.support.benchmark_code import ROOT, Pipeline, RequestCounter, WriteUnits, order_event
 from tests.support.deployed import deploy
 from tests.support.effort import effort
+from tests.support.retention import RETENTION_DAYS
 from tests.support.tables import create_table
 from tests.support.waiting import wait_until
 
@@ -59,7 +60,7 @@ def workload(payload, *, rate, **changes):
         "batch_size": 10,
         "concurrent_records": 10,
         "groups": None,
-        "retention_days": 39,
+        "retention_days": RETENTION_DAYS,
         "cold_storage": False,  # the emulator moves nothing, so its bytes are all in S3 Standard
     }
     return Workload(rate=rate, payload=payload, inline=inline, **usual | changes)

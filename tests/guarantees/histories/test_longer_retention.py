@@ -1,4 +1,4 @@
-"""An archive raises the retention from 39 to 70 days, but existing inbox rows keep their TTL."""
+"""An archive raises the retention to 70 days, but existing inbox rows keep their TTL."""
 
 import pytest
 from aws_cdk import Duration
@@ -9,6 +9,7 @@ from claim_check.errors import CommitFailed
 from claim_check.metrics import Metric
 from claim_check_cdk import FifoOptions
 from claim_check_ops.shell import terminal
+from tests.support.retention import RETENTION_DAYS
 from tests.support.simulation.clock import DAY
 from tests.support.simulation.shop import TENANT, csv_file, monitored, pipeline
 
@@ -92,7 +93,7 @@ def deny(_row):
 
 
 def test_redrive_skips_a_partly_loaded_file_when_the_inbox_row_expires_during_the_redrive(account, shop, monkeypatch):
-    inbox = load_whose_row_expires(account, shop, day=38)
+    inbox = load_whose_row_expires(account, shop, day=RETENTION_DAYS - 1)
     before_renewal(monkeypatch, inbox, lambda row: inbox.delete(row.key))
 
     result = account.cli("dlq redrive --go")
@@ -103,7 +104,7 @@ def test_redrive_skips_a_partly_loaded_file_when_the_inbox_row_expires_during_th
 def test_a_failure_to_extend_the_inbox_ttl_stops_a_redrive_only_if_the_row_has_expired(
     account, shop, monkeypatch, store_url
 ):
-    day, rows, exit_code = (41, 60, 1) if store_url else (38, 100, 0)
+    day, rows, exit_code = (41, 60, 1) if store_url else (RETENTION_DAYS - 1, 100, 0)
     inbox = load_whose_row_expires(account, shop, day=day, database_url=store_url)
     before_renewal(monkeypatch, inbox, deny)
 
@@ -176,7 +177,7 @@ def test_catch_up_prints_all_warnings_before_it_sends_the_first_file(account, sh
     assert printed.index("Warning") < printed.index("SendMessageBatch")
 
 
-@pytest.mark.parametrize("archive, day", [(False, 39.01), (True, 42)])
+@pytest.mark.parametrize("archive, day", [(False, RETENTION_DAYS + 0.01), (True, 42)])
 def test_reconcile_does_not_mistake_an_expired_row_for_a_lost_event(account, shop, archive, day):
     shop.deploy()
     shop.publish("processed")
@@ -202,7 +203,7 @@ def test_an_expired_inbox_row_blocks_the_redrive_of_later_messages_in_the_same_f
     measured = [datum for datum in account.metrics if datum.name == Metric.DEAD_LETTER_RETENTION_LEFT]
     queued_days = 18
     deadlines = [(datum.at - account.started_at) / DAY + datum.value - queued_days for datum in measured]
-    assert round(deadlines[len(deadlines) // 2]) == 39
+    assert round(deadlines[len(deadlines) // 2]) == RETENTION_DAYS
     assert "GroupWaits" in account.cli("dlq redrive").output
     assert "GroupWaits" in account.cli("dlq redrive --go").output
 
@@ -216,6 +217,6 @@ def test_catch_up_loads_a_file_uploaded_before_the_pipeline_began_watching_its_p
     shop.deploy(build, loads=False)
     account.wait(days=10)
     drop(account, "north/old.txt")
-    account.wait(days=38.9)
+    account.wait(days=RETENTION_DAYS - 0.1)
     shop.deploy(build, loads=True)
     assert (catch_up(account).exit_code, shop.applied().total()) == (0, 1)

@@ -16,6 +16,7 @@ from claim_check_cdk import (
     Reconciler,
     RetentionTerms,
 )
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import all_warnings_of, errors_of, make_stack, only, pipeline, without_function
 
 ONE_DAY = cdk.Duration.days(1)
@@ -126,7 +127,7 @@ def test_a_plain_bucket_expires_only_the_keys_that_the_library_writes(is_wrapped
     bucket = s3.Bucket(stack, "Files")
     without_function(stack, bucket=PayloadBucket(stack, "Payloads", bucket=bucket) if is_wrapped else bucket)
     (rule,) = only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
-    assert (rule["Prefix"], rule["ExpirationInDays"]) == (prefix, 39)
+    assert (rule["Prefix"], rule["ExpirationInDays"]) == (prefix, RETENTION_DAYS)
     assert object_key(tenant_id="acme", event_type="Sold", idempotency_key="1", sha256="0" * 64).startswith(prefix)
 
 
@@ -151,13 +152,13 @@ def moved_and_expired(stack):
 @pytest.mark.parametrize(
     "arguments, expected",
     [
-        ({}, (6, 39)),
+        ({}, (6, RETENTION_DAYS)),
         ({"fifo": FifoOptions(on_poison="dead-letter")}, (16, 59)),
         ({"fifo": FifoOptions(on_poison="block")}, (31,)),
-        ({"retention_terms": RetentionTerms(triage=days(0))}, (6, 38)),
+        ({"retention_terms": RetentionTerms(triage=days(0))}, (6, RETENTION_DAYS - 1)),
         ({"retention_terms": RetentionTerms(triage=days(0)), "retention": days(3)}, (36,)),
         ({"retention_terms": RetentionTerms(audit=days(1))}, (40,)),
-        ({"cold_storage": False}, (39,)),
+        ({"cold_storage": False}, (RETENTION_DAYS,)),
     ],
 )
 def test_large_payloads_move_after_their_first_delivery_if_32_days_remain(arguments, expected):
@@ -235,11 +236,11 @@ def with_overridden_expiry(_stack, first):
         (with_delays_through_a_topic, (74, 144)),
         (with_slow_queue, (12, 57)),
         (with_slow_foreign_reader, (12, 57)),
-        (with_reconciler, (6, 39)),
-        (with_keep_completed, (39,)),
-        (with_sharer_that_opts_out, (39,)),
-        (with_own_transition, (39,)),
-        (with_overridden_transition, (39,)),
+        (with_reconciler, (6, RETENTION_DAYS)),
+        (with_keep_completed, (RETENTION_DAYS,)),
+        (with_sharer_that_opts_out, (RETENTION_DAYS,)),
+        (with_own_transition, (RETENTION_DAYS,)),
+        (with_overridden_transition, (RETENTION_DAYS,)),
         (with_overridden_expiry, (99,)),
     ],
 )
@@ -249,11 +250,11 @@ def test_the_move_follows_what_the_app_adds_to_the_pipeline(extend, expected):
     assert moved_and_expired(stack) == expected
 
 
-@pytest.mark.parametrize("arguments", [{"cold_storage": False}, {"expiration": days(39)}])
+@pytest.mark.parametrize("arguments", [{"cold_storage": False}, {"expiration": days(RETENTION_DAYS)}])
 def test_a_payload_buckets_own_arguments_prevent_the_move(arguments):
     stack = make_stack(flags=False, bundling=False)
     payloads(stack, **arguments)
-    assert moved_and_expired(stack) == (39,)
+    assert moved_and_expired(stack) == (RETENTION_DAYS,)
 
 
 def test_the_move_comes_after_a_rule_that_an_override_appends_and_causes_no_finding():

@@ -19,6 +19,7 @@ from claim_check_cdk import (
     PayloadBucket,
     RetentionTerms,
 )
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     acknowledged,
     broken_rules_of,
@@ -212,7 +213,7 @@ def test_access_logs_are_allowed_by_a_policy_statement_instead_of_an_acl(sample:
 
 def test_lifecycle_rules_are_computed_from_the_queues_retention_plan(sample: Sample) -> None:
     plan = sample.queue.retention_plan()
-    assert plan.days == 39
+    assert plan.days == RETENTION_DAYS
     assert sample.rules(sample.plain.bucket) == {
         "expire-payloads": {
             "Id": "expire-payloads",
@@ -281,17 +282,17 @@ def test_too_short_an_expiration_fails_synthesis_and_prints_how_the_minimum_is_c
     queue = MessageQueue(stack, "Queue")
     PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(3)).retain_for(queue)
     error = _synth_error(stack)
-    assert "[Stack/Payloads] expiration = 3 d: must be at least 39 d" in error
+    assert f"[Stack/Payloads] expiration = 3 d: must be at least {RETENTION_DAYS} d" in error
     for line in queue.retention_plan().table().splitlines():
         assert line in error
 
 
 def test_the_minimum_expiration_of_39_days_is_accepted_and_38_days_fails_synthesis() -> None:
-    for days, refused in ((39, False), (38, True)):
+    for days, refused in ((RETENTION_DAYS, False), (RETENTION_DAYS - 1, True)):
         stack = make_stack()
         PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(days)).retain_for(MessageQueue(stack, "Queue"))
         if refused:
-            assert "must be at least 39 d" in _synth_error(stack)
+            assert f"must be at least {RETENTION_DAYS} d" in _synth_error(stack)
         else:
             Template.from_stack(stack)
 
@@ -304,7 +305,9 @@ def test_synthesis_fails_for_a_bucket_with_neither_a_queue_nor_an_expiration() -
 
 def test_synthesis_fails_if_a_custom_lifecycle_rule_expires_or_archives_payloads_too_early() -> None:
     stack = make_stack()
-    archived = s3.Transition(storage_class=s3.StorageClass.GLACIER, transition_after=cdk.Duration.days(38))
+    archived = s3.Transition(
+        storage_class=s3.StorageClass.GLACIER, transition_after=cdk.Duration.days(RETENTION_DAYS - 1)
+    )
     rules = [
         s3.LifecycleRule(id="short", prefix="payloads/tenants/t-1/", expiration=cdk.Duration.days(5)),
         s3.LifecycleRule(id="date", expiration_date=dt.datetime(2030, 1, 1, tzinfo=dt.UTC)),
@@ -315,10 +318,10 @@ def test_synthesis_fails_if_a_custom_lifecycle_rule_expires_or_archives_payloads
     bucket = PayloadBucket(stack, "Payloads", lifecycle_rules=rules)
     bucket.retain_for(MessageQueue(stack, "Queue"))
     assert isinstance(bucket.bucket, s3.Bucket)
-    bucket.bucket.add_lifecycle_rule(id="late", expiration=cdk.Duration.days(38))
-    found = re.findall(r"lifecycle rule '(\w+)' = (.*): must be at least 39 d", _synth_error(stack))
-    archive = ("archive", "38 d until it archives objects")
-    assert found == [("short", "5 d"), ("date", "0 d"), archive, ("late", "38 d")]
+    bucket.bucket.add_lifecycle_rule(id="late", expiration=cdk.Duration.days(RETENTION_DAYS - 1))
+    found = re.findall(rf"lifecycle rule '(\w+)' = (.*): must be at least {RETENTION_DAYS} d", _synth_error(stack))
+    archive = ("archive", f"{RETENTION_DAYS - 1} d until it archives objects")
+    assert found == [("short", "5 d"), ("date", "0 d"), archive, ("late", f"{RETENTION_DAYS - 1} d")]
 
 
 TOKEN = cdk.Duration.days(cdk.Token.as_number({"Ref": "Days"}))
@@ -416,7 +419,7 @@ def test_grant_read_works_for_an_imported_role() -> None:
 
 
 def test_too_short_an_expiration_fails_synthesis_for_an_imported_bucket_too() -> None:
-    for days, refused in ((39, False), (30, True)):
+    for days, refused in ((RETENTION_DAYS, False), (30, True)):
         stack = make_stack()
         bucket = PayloadBucket(
             stack,
@@ -428,7 +431,7 @@ def test_too_short_an_expiration_fails_synthesis_for_an_imported_bucket_too() ->
         role = iam.Role(stack, "Role", assumed_by=iam.ServicePrincipal("ec2.amazonaws.com"))
         assert bucket.grant_read(role).success
         if refused:
-            assert "[Stack/Payloads] expiration = 30 d: must be at least 39 d" in _synth_error(stack)
+            assert f"[Stack/Payloads] expiration = 30 d: must be at least {RETENTION_DAYS} d" in _synth_error(stack)
         else:
             policy = next(iter(resources(Template.from_stack(stack), "AWS::IAM::Policy").values()))
             assert statements(policy)[0]["Action"] == ["s3:GetObject", "s3:GetObjectVersion"]

@@ -25,6 +25,7 @@ from claim_check_cdk import (
     RetentionTerms,
     UploadApi,
 )
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     errors_of,
     findings,
@@ -416,7 +417,7 @@ def test_a_monitor_fails_only_if_its_inbox_is_certainly_not_its_consumers():
     stack = make_stack(bundling=False)
     right, wrong, unknown = (without_function(stack, name) for name in ("Right", "Wrong", "Unknown"))
     table = dynamodb.Table.from_table_name(stack, "Table", cdk.Fn.import_value("inbox"))
-    imported = InboxTable(stack, "Imported", table=table, time_to_live=cdk.Duration.days(39))
+    imported = InboxTable(stack, "Imported", table=table, time_to_live=cdk.Duration.days(RETENTION_DAYS))
     for pipeline, inbox in ((right, right.inbox), (wrong, right.inbox), (unknown, imported)):
         DlqMonitor(pipeline, "Monitor", queue=pipeline.queue, inbox=inbox, consumer_name=pipeline.consumer_name)
     (error,) = errors_of(stack, "monitored-consumer")
@@ -502,7 +503,7 @@ def test_the_archive_of_a_shared_dlq_counts_for_all_of_its_queues():
     Parts(stack, queue={"dead_letter_queue": dlq})
     other = MessageQueue(stack, "Other", dead_letter_queue=dlq)
     plain = sqs.Queue(stack, "Plain", dead_letter_queue=sqs.DeadLetterQueue(queue=dlq, max_receive_count=5))
-    for queue, days in ((other, 70), (plain, 70), (MessageQueue(stack, "Unrelated"), 39)):
+    for queue, days in ((other, 70), (plain, 70), (MessageQueue(stack, "Unrelated"), RETENTION_DAYS)):
         bucket = PayloadBucket(stack, f"{queue.node.id}Payloads")
         bucket.retain_for(queue)
         assert bucket.retention_plan().days == days

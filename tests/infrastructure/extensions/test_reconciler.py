@@ -25,6 +25,7 @@ from claim_check_cdk import (
     Reconciler,
     WebhookDelivery,
 )
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     errors_of,
     findings,
@@ -403,7 +404,9 @@ def test_keep_completed_fails_for_a_reader_through_an_extended_client_bucket(pre
     stack = make_stack(bundling=False)
     owner = make_pipeline(stack)
     days = cdk.Duration.days
-    theirs = ExtendedClientBucket(stack, "Theirs", bucket=owner.bucket.bucket, prefix=prefix, expiration=days(39))
+    theirs = ExtendedClientBucket(
+        stack, "Theirs", bucket=owner.bucket.bucket, prefix=prefix, expiration=days(RETENTION_DAYS)
+    )
     make_pipeline(stack, "Reader", foreign=ForeignMessages(buckets=[theirs], any_tenant=True))
     Reconciler(stack, "Reconciler", bucket=owner.bucket, consumers=[owner], keep_completed=days(7))
     assert len(errors_of(stack, "keep-completed")) == count

@@ -32,6 +32,7 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.packaging.bundling import package_folder
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     DEFAULT_RUNTIME_FINDINGS,
     PROJECT,
@@ -249,7 +250,7 @@ def test_a_shared_bucket_and_inbox_use_the_longest_retention_plan(sample: Sample
     assert rule["ExpirationInDays"] == 67
     assert sample.variables(sample.full)["CLAIM_CHECK_INBOX_TTL_SECONDS"] == str(67 * DAY)
     assert sample.variables(sample.second)["CLAIM_CHECK_INBOX_TTL_SECONDS"] == str(67 * DAY)
-    assert sample.variables(sample.plain)["CLAIM_CHECK_INBOX_TTL_SECONDS"] == str(39 * DAY)
+    assert sample.variables(sample.plain)["CLAIM_CHECK_INBOX_TTL_SECONDS"] == str(RETENTION_DAYS * DAY)
 
 
 # --- Settings -------------------------------------------------------------------------------------------------------

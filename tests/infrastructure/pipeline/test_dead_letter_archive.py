@@ -20,6 +20,7 @@ from claim_check_cdk import (
     RetentionTerms,
     S3Ingest,
 )
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
@@ -76,12 +77,12 @@ def test_an_ingest_creates_the_archive_too():
     assert findings(stack) == []
 
 
-@pytest.mark.parametrize("hours, days", [(14 * 24, 39), (14 * 24 + 1, 55), (30 * 24, 70)])
+@pytest.mark.parametrize("hours, days", [(14 * 24, RETENTION_DAYS), (14 * 24 + 1, 55), (30 * 24, 70)])
 def test_payloads_and_inbox_rows_outlast_the_archive(hours, days):
     stack = make_stack(flags=False, bundling=False)
     made = without_function(stack, dead_letter_retention=Duration.hours(hours))
     template = Template.from_stack(stack)
-    assert (made.dlq_monitor is None) == (days == 39)
+    assert (made.dlq_monitor is None) == (days == RETENTION_DAYS)
     assert made.bucket.retention_plan().days == days
     assert int(stack.resolve(made.inbox.ttl_text)) == Duration.days(days).to_seconds()
     assert resources(template, "AWS::CloudWatch::Alarm") == {}  # The pipeline has alarms=False.

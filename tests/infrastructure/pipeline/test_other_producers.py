@@ -7,6 +7,7 @@ from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import ClaimCheckPipeline, ForeignMessages, InvalidSettingsError
 from tests.support.pages import EXAMPLES
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import make_stack, resources, statements
 
 pytestmark = pytest.mark.partly_slow(keep_every=3)
@@ -37,7 +38,7 @@ def test_synthesis_fails_when_the_bucket_of_an_external_producer_expires_payload
     foreign = ForeignMessages(buckets=[s3.Bucket(stack, "Theirs", lifecycle_rules=[rule])], prefix="in/{tenant}/")
     ClaimCheckPipeline(stack, "Pipeline", foreign=foreign, alarms=False)
     if refused:
-        with pytest.raises(RuntimeError, match="= 7 d: must be at least 39 d"):
+        with pytest.raises(RuntimeError, match=f"= 7 d: must be at least {RETENTION_DAYS} d"):
             Template.from_stack(stack)
     else:
         Annotations.from_stack(stack).has_no_warning("*", Match.string_like_regexp("lifecycle"))

@@ -26,6 +26,7 @@ from claim_check_cdk import (
     Reconciler,
 )
 from tests.support.effort import effort
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     errors_of,
     make_stack,
@@ -169,7 +170,7 @@ def test_a_pipeline_on_another_prefix_does_not_extend_the_retention_of_the_bucke
     bucket = ExtendedClientBucket(stack, "Extended", prefix="offloaded/")
     bucket.retain_for(MessageQueue(stack, "Other"))
     subscribe_foreign(stack, bucket.bucket, prefix="exports/")
-    assert payload_days(Template.from_stack(stack), bucket) == 39
+    assert payload_days(Template.from_stack(stack), bucket) == RETENTION_DAYS
 
 
 def test_fifo_options_are_preserved_when_a_pipeline_is_given_the_underlying_cdk_queue():
@@ -183,8 +184,9 @@ def test_fifo_options_are_preserved_when_a_pipeline_is_given_the_underlying_cdk_
 
 def test_synthesis_fails_when_a_subscribed_bucket_expires_payloads_too_early():
     stack = make_stack(bundling=False)
-    subscribe_foreign(stack, s3.Bucket(stack, "Theirs", lifecycle_rules=[s3.LifecycleRule(expiration=days(38))]))
-    with pytest.raises(RuntimeError, match="= 38 d: must be at least 113 d"):
+    too_early = s3.LifecycleRule(expiration=days(RETENTION_DAYS - 1))
+    subscribe_foreign(stack, s3.Bucket(stack, "Theirs", lifecycle_rules=[too_early]))
+    with pytest.raises(RuntimeError, match=f"= {RETENTION_DAYS - 1} d: must be at least 113 d"):
         Template.from_stack(stack)
 
 
@@ -195,7 +197,7 @@ def test_extended_client_bucket_that_expires_too_soon_for_an_sns_subscriber_is_a
         Template.from_stack(stack)
 
 
-@pytest.mark.parametrize("kept", [39, 112])
+@pytest.mark.parametrize("kept", [RETENTION_DAYS, 112])
 def test_lifecycle_rule_that_expires_payloads_too_soon_for_an_sns_subscriber_is_an_error(kept):
     stack = make_stack(bundling=False)
     subscribe_foreign(stack, s3.Bucket(stack, "Theirs", lifecycle_rules=[s3.LifecycleRule(expiration=days(kept))]))
@@ -215,7 +217,7 @@ def test_pipelines_keep_their_own_retention_when_they_share_an_imported_inbox_ta
     stack = make_stack(bundling=False)
     table = dynamodb.Table.from_table_name(stack, "Table", "inbox")
     pipelines = [make_pipeline(stack, f"P{count}", inbox=table, retention=days(count)) for count in (4, 7)]
-    assert list(map(row_days, pipelines)) == [39, 45]
+    assert list(map(row_days, pipelines)) == [RETENTION_DAYS, 45]
 
 
 def test_stages_do_not_share_retention_for_tables_with_the_same_name():
@@ -226,7 +228,7 @@ def test_stages_do_not_share_retention_for_tables_with_the_same_name():
         make_pipeline(stack, name, inbox=dynamodb.Table.from_table_name(stack, "Table", "inbox"))
         for stack, name in ((first, "A"), (second, "B"))
     ]
-    assert list(map(row_days, pipelines)) == [400, 39]
+    assert list(map(row_days, pipelines)) == [400, RETENTION_DAYS]
 
 
 def pipelines_on_an_imported_bucket(stack):
@@ -259,7 +261,7 @@ def test_a_pipeline_keeps_its_retention_when_another_uses_its_table():
     stack = make_stack(bundling=False)
     first = make_pipeline(stack)
     second = make_pipeline(stack, "Second", inbox=first.inbox.table, retention=days(7))
-    assert (row_days(first), row_days(second)) == (39, 45)
+    assert (row_days(first), row_days(second)) == (RETENTION_DAYS, 45)
 
 
 def test_a_table_grant_that_could_cause_a_stack_cycle_is_skipped_with_a_warning():

@@ -31,6 +31,7 @@ from claim_check_cdk import (
     S3Ingest,
 )
 from tests.support.effort import EVERYTHING
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     HANDLER,
     PACKAGE,
@@ -186,7 +187,7 @@ OTHER_QUEUE = "arn:aws:sqs:eu-west-1:111122223333:other"
 OTHER_REDRIVE = {"deadLetterTargetArn": OTHER_QUEUE, "maxReceiveCount": 200}
 PROJECTION = "GlobalSecondaryIndexes.0.Projection.ProjectionType"
 CAPACITY_PROVIDER = "CapacityProviderConfig.LambdaManagedInstancesCapacityProviderConfig.CapacityProviderArn"
-EXPIRE = {"Status": "Enabled", "Prefix": "payloads/", "ExpirationInDays": 39}
+EXPIRE = {"Status": "Enabled", "Prefix": "payloads/", "ExpirationInDays": RETENTION_DAYS}
 
 
 def and_rule(**properties: object) -> list[dict[str, object]]:
@@ -237,7 +238,7 @@ MUTATIONS = [
     Mutation(queue_alone, "DeadLetterQueue", "RedriveAllowPolicy.redrivePermission", "denyAll", "dead-letter-queue"),
     Mutation(queue_alone, "DeadLetterQueue", "RedriveAllowPolicy", None),
     Mutation(blocking_queue, "Queue", "RedrivePolicy", OTHER_REDRIVE, "dead-letter-queue"),
-    Mutation(bucket_alone, "Bucket", f"{RULES}.0.ExpirationInDays", 38, "payload-retention"),
+    Mutation(bucket_alone, "Bucket", f"{RULES}.0.ExpirationInDays", RETENTION_DAYS - 1, "payload-retention"),
     Mutation(bucket_alone, "Bucket", f"{RULES}.0.ExpirationInDays", 40),
     Mutation(bucket_alone, "Bucket", f"{RULES}.0.ExpirationInDays", TOKEN, "unverified"),
     Mutation(bucket_alone, "Bucket", f"{RULES}.0.Status", "Disabled", "payload-expiry"),
@@ -413,7 +414,7 @@ def with_long_retention() -> cdk.Stack:
 def test_a_finding_names_resource_value_limit_and_fix() -> None:
     ((_, text),) = all_errors_of(with_long_retention())
     assert text.startswith(
-        "'Stack/Tested/Bucket/Resource': lifecycle rule 'expire-payloads' = 39 d: must be at least 59 d"
+        f"'Stack/Tested/Bucket/Resource': lifecycle rule 'expire-payloads' = {RETENTION_DAYS} d: must be at least 59 d"
     )
     assert "Fix: lengthen or remove the rule" in text
     assert re.search(r"source +14 d", text)

@@ -13,6 +13,7 @@ from aws_cdk.assertions import Template
 from claim_check_cdk import ClaimCheckPipeline, ForeignMessages, Reconciler
 from claim_check_cdk.base.same_resource import is_known_same_resource, is_same_resource
 from claim_check_cdk.base.tokens import at_synth
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     accept,
     broken_rules_of,
@@ -260,7 +261,7 @@ def test_a_bucket_in_another_stage_keeps_our_rule():
     without_function(two, bucket=s3.Bucket(one, "Bucket", bucket_name="payloads", lifecycle_rules=[short]))
     accept(one, "payload-retention")
     rules = only(Template.from_stack(one), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
-    assert [rule["ExpirationInDays"] for rule in rules] == [2, 39]
+    assert [rule["ExpirationInDays"] for rule in rules] == [2, RETENTION_DAYS]
 
 
 BUCKET_USES = {
@@ -301,4 +302,4 @@ def test_a_bucket_in_a_stage_that_is_already_synthesized_warns_like_an_imported_
     without_function(two, **BUCKET_USES[use](bucket))
     cdk.Stage.of(two).synth()
     (warning,) = warnings_of(two, "imported-bucket")
-    assert "39 days" in warning
+    assert f"{RETENTION_DAYS} days" in warning

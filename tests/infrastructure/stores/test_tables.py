@@ -14,6 +14,7 @@ from aws_cdk.assertions import Template
 import claim_check
 from claim_check_cdk import DomainTable, InboxTable, MessageQueue, RetentionTerms
 from claim_check_cdk.base.durations import DAY
+from tests.support.retention import RETENTION_DAYS
 from tests.support.templates import (
     findings,
     make_function,
@@ -152,9 +153,9 @@ def _synth_error(stack: cdk.Stack) -> str:
 def test_too_short_inbox_ttl_fails_synthesis_and_shows_how_the_minimum_is_calculated() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue")
-    InboxTable(stack, "Inbox", time_to_live=cdk.Duration.days(38)).retain_for(queue)
+    InboxTable(stack, "Inbox", time_to_live=cdk.Duration.days(RETENTION_DAYS - 1)).retain_for(queue)
     error = _synth_error(stack)
-    assert "[Stack/Inbox] time_to_live = 38 d: must be at least 39 d" in error
+    assert f"[Stack/Inbox] time_to_live = {RETENTION_DAYS - 1} d: must be at least {RETENTION_DAYS} d" in error
     assert queue.retention_plan().table().splitlines()[1] in error
 
 

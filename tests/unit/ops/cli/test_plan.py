@@ -10,6 +10,7 @@ from claim_check_cdk.consumers import queue_consumer
 from claim_check_cdk.functions import sizing
 from claim_check_ops.plan import assumptions
 from tests.support.cli import run_cli
+from tests.support.retention import RETENTION_DAYS
 
 pytestmark = pytest.mark.partly_slow(keep_every=3)
 
@@ -61,7 +62,7 @@ def test_payloads_move_to_cold_storage_only_where_it_saves_money(options: str, d
 def test_a_delay_adds_the_outbox_row_and_lengthens_the_retention() -> None:
     plain, delayed = (planned(f"--rate 2 --payload 500B {delay}") for delay in ("", "--delay 30d"))
     assert "outbox" not in plain["usdPerMonth"]
-    assert (plain["retentionDays"], delayed["retentionDays"]) == (39, 70)
+    assert (plain["retentionDays"], delayed["retentionDays"]) == (RETENTION_DAYS, 70)
     gib_days = (2 * 1575 * 30 + 650 * 70) * 1e6 / 1024**3  # the waiting row and its index entry, then the sent row
     stored = gib_days * 24 / 730 * 0.45
     assert delayed["usdPerMillionMessages"]["outbox"] == pytest.approx(2 * 8 * 0.625 + stored, abs=0.01)
