@@ -27,6 +27,7 @@ from tests.support.templates import (
     make_stack,
     resources,
     statements,
+    synth_error,
 )
 
 
@@ -271,17 +272,11 @@ def test_the_longest_retention_plan_sets_the_expiration_even_if_added_last() -> 
 # --- Refused --------------------------------------------------------------------------------------------------------
 
 
-def _synth_error(stack: cdk.Stack) -> str:
-    with pytest.raises(RuntimeError) as raised:
-        Template.from_stack(stack)
-    return str(raised.value)
-
-
 def test_too_short_an_expiration_fails_synthesis_and_prints_how_the_minimum_is_calculated() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue")
     PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(3)).retain_for(queue)
-    error = _synth_error(stack)
+    error = synth_error(stack)
     assert f"[Stack/Payloads] expiration = 3 d: must be at least {RETENTION_DAYS} d" in error
     for line in queue.retention_plan().table().splitlines():
         assert line in error
@@ -292,7 +287,7 @@ def test_the_minimum_expiration_of_39_days_is_accepted_and_38_days_fails_synthes
         stack = make_stack()
         PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(days)).retain_for(MessageQueue(stack, "Queue"))
         if refused:
-            assert f"must be at least {RETENTION_DAYS} d" in _synth_error(stack)
+            assert f"must be at least {RETENTION_DAYS} d" in synth_error(stack)
         else:
             Template.from_stack(stack)
 
@@ -300,7 +295,7 @@ def test_the_minimum_expiration_of_39_days_is_accepted_and_38_days_fails_synthes
 def test_synthesis_fails_for_a_bucket_with_neither_a_queue_nor_an_expiration() -> None:
     stack = make_stack()
     PayloadBucket(stack, "Payloads")
-    assert "expiration = None: there is no queue to compute it from" in _synth_error(stack)
+    assert "expiration = None: there is no queue to compute it from" in synth_error(stack)
 
 
 def test_synthesis_fails_if_a_custom_lifecycle_rule_expires_or_archives_payloads_too_early() -> None:
@@ -319,7 +314,7 @@ def test_synthesis_fails_if_a_custom_lifecycle_rule_expires_or_archives_payloads
     bucket.retain_for(MessageQueue(stack, "Queue"))
     assert isinstance(bucket.bucket, s3.Bucket)
     bucket.bucket.add_lifecycle_rule(id="late", expiration=cdk.Duration.days(RETENTION_DAYS - 1))
-    found = re.findall(rf"lifecycle rule '(\w+)' = (.*): must be at least {RETENTION_DAYS} d", _synth_error(stack))
+    found = re.findall(rf"lifecycle rule '(\w+)' = (.*): must be at least {RETENTION_DAYS} d", synth_error(stack))
     archive = ("archive", f"{RETENTION_DAYS - 1} d until it archives objects")
     assert found == [("short", "5 d"), ("date", "0 d"), archive, ("late", f"{RETENTION_DAYS - 1} d")]
 
@@ -431,7 +426,7 @@ def test_too_short_an_expiration_fails_synthesis_for_an_imported_bucket_too() ->
         role = iam.Role(stack, "Role", assumed_by=iam.ServicePrincipal("ec2.amazonaws.com"))
         assert bucket.grant_read(role).success
         if refused:
-            assert f"[Stack/Payloads] expiration = 30 d: must be at least {RETENTION_DAYS} d" in _synth_error(stack)
+            assert f"[Stack/Payloads] expiration = 30 d: must be at least {RETENTION_DAYS} d" in synth_error(stack)
         else:
             policy = next(iter(resources(Template.from_stack(stack), "AWS::IAM::Policy").values()))
             assert statements(policy)[0]["Action"] == ["s3:GetObject", "s3:GetObjectVersion"]

@@ -32,6 +32,7 @@ from tests.support.templates import (
     imported_queue,
     make_stack,
     only,
+    policy_of,
     resources,
     statements,
     without_function,
@@ -92,14 +93,6 @@ def function_of(template: Template) -> Mapping[str, Any]:
 def variables_of(template: Template) -> Mapping[str, Any]:
     found: Mapping[str, Any] = function_of(template)["Environment"]["Variables"]
     return found
-
-
-def policy_of(template: Template, name: str) -> list[Mapping[str, Any]]:
-    """Statements of the policy whose logical id begins so."""
-    (found,) = (
-        one for logical_id, one in resources(template, "AWS::IAM::Policy").items() if logical_id.startswith(name)
-    )
-    return list(statements(found))
 
 
 def bucket_of(template: Template, name: str = "Archive") -> Mapping[str, Any]:

@@ -23,6 +23,7 @@ from tests.support.templates import (
     resources,
     rules_of,
     statements,
+    synth_error,
     without_function,
 )
 
@@ -144,17 +145,11 @@ def test_the_ttl_follows_the_retention_plan_of_a_queue_that_is_added_later(sampl
     assert sample.stack.resolve(sample.keyed.ttl_seconds) == 400 * DAY
 
 
-def _synth_error(stack: cdk.Stack) -> str:
-    with pytest.raises(RuntimeError) as raised:
-        Template.from_stack(stack)
-    return str(raised.value)
-
-
 def test_too_short_inbox_ttl_fails_synthesis_and_shows_how_the_minimum_is_calculated() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue")
     InboxTable(stack, "Inbox", time_to_live=cdk.Duration.days(RETENTION_DAYS - 1)).retain_for(queue)
-    error = _synth_error(stack)
+    error = synth_error(stack)
     assert f"[Stack/Inbox] time_to_live = {RETENTION_DAYS - 1} d: must be at least {RETENTION_DAYS} d" in error
     assert queue.retention_plan().table().splitlines()[1] in error
 
@@ -162,7 +157,7 @@ def test_too_short_inbox_ttl_fails_synthesis_and_shows_how_the_minimum_is_calcul
 def test_synthesis_fails_for_an_inbox_with_neither_a_queue_nor_a_ttl() -> None:
     stack = make_stack()
     InboxTable(stack, "Inbox")
-    assert "time_to_live = None: there is no queue to compute it from" in _synth_error(stack)
+    assert "time_to_live = None: there is no queue to compute it from" in synth_error(stack)
 
 
 # --- Grants ---------------------------------------------------------------------------------------------------------
