@@ -7,6 +7,7 @@ import pytest
 from claim_check import inbox_stores
 from claim_check.inbox.row_filter import RowFilter
 from claim_check_ops.shell.text import iso
+from tests.support.retention import RETENTION_DAYS
 from tests.support.simulation.shop import HANDLER, LARGE, inline
 
 
@@ -93,7 +94,7 @@ def test_an_idle_postgresql_inbox_purges_all_expired_rows_when_the_next_message_
     (old,) = rows(shop)
     for number in range(210):  # more than one statement deletes
         inbox_stores.inbox_table(store_url).replace(replace(old, key=f"{old.key}{number}"), guard=None)
-    account.wait(days=39.5)
+    account.wait(days=RETENTION_DAYS + 0.5)
     if cold_start:
         account.function("consumer").restart()
     shop.publish("new", inline())
