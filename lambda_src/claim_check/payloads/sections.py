@@ -172,5 +172,5 @@ def check_size(size: int, max_bytes: int) -> None:
             f"{size} bytes",
             limit=f"up to {max_bytes} bytes",
             fix="raise max_payload on each pipeline and deploy, or split the payload. On a topic, the strictest "
-            "subscriber's max_payload applies. If you call Producer(...) directly, raise its max_payload_bytes too",
+            "subscriber's max_payload applies",
         )
