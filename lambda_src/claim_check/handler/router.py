@@ -119,7 +119,7 @@ def _call_of(handler: Callable[..., Any], models: list[type]) -> Callable[[Messa
     call = blocking(handler, HANDLE, in_iterators=False)
     if isinstance(fit := getattr(call, FITTED), PayloadFit):
         for kind in models:
-            if base := fit.parser.base_in_place_of(kind):
+            if base := fit.parser.union.base_in_place_of(kind):
                 raise InvalidSetting(_AS_BASE_CLASS.format(kind=kind.__name__, base=base.__name__))
 
     def check_and_call(message: Message, tx: object) -> object:

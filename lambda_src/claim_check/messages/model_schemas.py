@@ -1,10 +1,17 @@
-"""Reads the core schemas that pydantic writes its models by, without importing pydantic."""
+"""Reads the core schemas that pydantic writes its models by, without importing pydantic.
+
+Parsing follows other parts of a schema. For those, see `claim_check.payloads.nested`.
+"""
 
 from collections.abc import Mapping
 from typing import Any, Final
 
 type Schema = Mapping[str, Any]
 
+type Steps = list[str | int]
+"""The keys and list indexes that lead to a value."""
+
+SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 TYPES_WITH_FIELDS: Final = frozenset({"model-fields", "dataclass-args", "typed-dict", "named-tuple"})
 _PARTS: Final = ("schema", "items_schema", "values_schema", "return_schema", "lax_schema", "json_schema", "steps")
 """The keys under which a schema has one inner schema, or a list of them."""
@@ -38,7 +45,11 @@ def inner_schemas(schema: Schema) -> list[Schema]:
     inner = list(fields_of(schema).values())
     for part in filter(None, map(schema.get, _PARTS)):
         inner += part if isinstance(part, list) else [part]
+    return inner + choices_of(schema)
+
+
+def choices_of(schema: Schema) -> list[Schema]:
+    """Return the members of a union, without their tags or labels."""
     choices = schema.get("choices", ())
-    for choice in choices.values() if isinstance(choices, dict) else choices:
-        inner.append(choice[0] if isinstance(choice, tuple) else choice)  # a tuple adds a label
-    return inner
+    members = choices.values() if isinstance(choices, dict) else choices
+    return [member[0] if isinstance(member, tuple) else member for member in members]

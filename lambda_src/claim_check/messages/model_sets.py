@@ -11,8 +11,10 @@ from functools import lru_cache
 from typing import Any, Final
 
 from claim_check.messages.model_schemas import (
+    SCALARS,
     TYPES_WITH_FIELDS,
     Schema,
+    Steps,
     allows_extras,
     definitions_in,
     fields_of,
@@ -20,18 +22,15 @@ from claim_check.messages.model_schemas import (
     inner_schemas,
 )
 
-type _Path = list[str | int]
-
-_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 _OPEN_TYPES: Final = frozenset({"set", "frozenset", "any"})
 
 
-def path_to_set(value: Any) -> _Path | None:
+def path_to_set(value: Any) -> Steps | None:
     """Return the steps to the first set with several elements that pydantic would write, or None if there's none."""
     if isinstance(value, set | frozenset) and len(value) > 1:
         return []
     for step, member in _members(value):
-        if type(member) not in _SCALARS and (path := path_to_set(member)) is not None:
+        if type(member) not in SCALARS and (path := path_to_set(member)) is not None:
             return [step if isinstance(step, int) else str(step), *path]
     return None
 

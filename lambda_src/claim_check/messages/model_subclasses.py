@@ -16,14 +16,13 @@ from typing import Any, Final
 from claim_check.messages.model_schemas import (
     TYPES_WITH_FIELDS,
     Schema,
+    Steps,
     allows_extras,
     definitions_in,
     fields_of,
     has_own_serializer,
     inner_schemas,
 )
-
-type _Steps = list[str | int]
 
 _SCALAR_TYPES: Final = frozenset(
     {"none", "bool", "int", "float", "decimal", "str", "bytes", "literal", "enum", "uuid", "url", "multi-host-url"}
@@ -49,7 +48,7 @@ class _Field:
 _UNTYPED: Final = _Field(is_open=True)
 
 
-def dropped_field(model: Any, dumped: object, mode: str) -> _Steps | None:
+def dropped_field(model: Any, dumped: object, mode: str) -> Steps | None:
     """Return the steps to a subclass's field that a model's dump lacks, or None if there's none."""
     kind: Any = type(model)
     if not hasattr(kind, "__pydantic_core_schema__"):
@@ -83,7 +82,7 @@ def _added_fields(held: type, declared: _Field) -> list[str]:
     return []
 
 
-def _additional_key(full: Any, dumped: Any) -> _Steps | None:
+def _additional_key(full: Any, dumped: Any) -> Steps | None:
     """Only the number of keys counts, because a serializer may write something else each time."""
     if isinstance(full, dict) and isinstance(dumped, dict):
         if len(full) > len(dumped):

@@ -8,11 +8,10 @@ from functools import lru_cache
 from typing import Any
 
 from claim_check.messages.json_encoding import encode_json
+from claim_check.messages.model_schemas import Steps
 from claim_check.messages.models import event_type_of
 from claim_check.messages.refusals import WrongContent
 from claim_check.messages.values import shown_path
-
-type _Steps = list[str | int]
 
 
 def require_round_trip(model: object, payload: bytes) -> None:
@@ -35,7 +34,7 @@ def require_round_trip(model: object, payload: bytes) -> None:
         )
 
 
-def _changed_by_reading(model: object, payload: bytes) -> _Steps | None:
+def _changed_by_reading(model: object, payload: bytes) -> Steps | None:
     kind: type = type(model)
     read = _reader_of(kind)
     if read is None or _are_equal(received := read(payload), model):
@@ -78,7 +77,7 @@ def _are_equal(first: object, second: object) -> bool:
     return False
 
 
-def _difference(sent: Any, received: Any) -> _Steps | None:
+def _difference(sent: Any, received: Any) -> Steps | None:
     """Return the steps to a value that differs. A key that only one side has is a subclass's, or a default."""
     if sent == received:
         return None

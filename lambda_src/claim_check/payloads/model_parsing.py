@@ -14,11 +14,12 @@ from pydantic import TypeAdapter, ValidationError
 from pydantic_core import SchemaValidator, core_schema
 
 from claim_check.errors import InvalidPayload, InvalidSetting, PayloadTooLarge
+from claim_check.messages.model_schemas import Schema
 from claim_check.payloads import parsing
 from claim_check.payloads.lost_values import LostValues, require_derived, require_exact_integers
 from claim_check.payloads.model_checks import require_validation
 from claim_check.payloads.model_unions import ModelUnion
-from claim_check.payloads.nested import NOT_FOR_PARSING, Schema, attributes_of, fields_in, leaves_of, schemas_in
+from claim_check.payloads.nested import NOT_FOR_PARSING, attributes_of, fields_in, leaves_of, schemas_in
 from claim_check.spec.limits import MIB
 lazy from claim_check.payloads.payload import Payload
 
@@ -80,8 +81,7 @@ class Parser:
         self._types = {part["type"] for part in parts}
         self._widest = max(1, *(len(fields_in(part)) for part in parts))
         self._lost_values = LostValues(self._schema)
-        union = ModelUnion(self._schema)
-        self._union = union if len(union.classes) > 1 else None
+        self.union = ModelUnion(self._schema)
         self._narrowed: dict[frozenset[type], Parser] = {}
 
     def read(self, payload: Payload, event_type: str = "", event_version: int = 1) -> Any:
@@ -104,13 +104,14 @@ class Parser:
         document = parsing.json_text(content)
         del content
         result = self._parsed(validator, document)
-        if union := self._union:
+        union = self.union
+        if len(union.classes) > 1:
             named = union.named_by(event_type, event_version)
             if named and union.could_be(type(result), named, document):
                 del result, document
-                return self._narrowed_to(union, named).read(payload)
+                return self._narrowed_to(named).read(payload)
             if union.twins:
-                self._require_no_twin(union, named if type(result) in named else union.classes, result, document)
+                self._require_no_twin(named if type(result) in named else union.classes, result, document)
         if replaced := self._lost_values.check(result, document):
             del result
             result = self._parsed(self._validator, document)
@@ -122,20 +123,17 @@ class Parser:
     def for_event(self, event_type: str, event_version: int) -> ModelOfEvent:
         return ModelOfEvent(self, event_type, event_version)
 
-    def base_in_place_of(self, kind: type) -> type | None:
-        return ModelUnion(self._schema).base_in_place_of(kind)
-
-    def _narrowed_to(self, union: ModelUnion, classes: frozenset[type]) -> Parser:
+    def _narrowed_to(self, classes: frozenset[type]) -> Parser:
         if classes not in self._narrowed:
-            self._narrowed[classes] = Parser(self._model, union.narrowed_to(classes))
+            self._narrowed[classes] = Parser(self._model, self.union.narrowed_to(classes))
         return self._narrowed[classes]
 
-    def _require_no_twin(self, union: ModelUnion, candidates: frozenset[type], result: object, document: str) -> None:
+    def _require_no_twin(self, candidates: frozenset[type], result: object, document: str) -> None:
         """Raise `InvalidSetting` if the union's order alone has decided. A shared validator can tell twins apart."""
         kinds = set(map(type, result)) if isinstance(result, list | tuple) else {type(result)}
-        for kind in kinds & union.twins.keys():
-            if twins := union.twins[kind] & candidates:
-                others = self._narrowed_to(union, twins | (kinds - {kind}))
+        for kind in kinds & self.union.twins.keys():
+            if twins := self.union.twins[kind] & candidates:
+                others = self._narrowed_to(twins | (kinds - {kind}))
                 with suppress(ValidationError):
                     others._failing_fast.validate_json(document)  # noqa: SLF001 - an instance of this class
                     raise InvalidSetting(_TWINS.format(kind.__name__, min(twin.__name__ for twin in twins)))

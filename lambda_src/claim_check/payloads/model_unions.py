@@ -9,7 +9,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from claim_check.payloads.nested import ModelField, Schema, fields_in, fields_of, parts_of, value_at
+from claim_check.messages.model_schemas import Schema, choices_of, definitions_in
+from claim_check.payloads.nested import ModelField, fields_in, fields_of, parts_of, value_at
 
 _CLASSES: Final = frozenset({"model", "dataclass"})
 
@@ -44,7 +45,7 @@ class ModelUnion:
 
     def __init__(self, schema: Schema) -> None:
         self._schema = schema
-        self._definitions = {part["ref"]: part for part in schema.get("definitions", ())}
+        self._definitions = definitions_in(schema)
         members = list(self._members(schema, schema))
         self.classes = frozenset(model["cls"] for model, _, _ in members)
         self._fields = {model["cls"]: _fields_of(model) for model, _, _ in members}
@@ -148,7 +149,7 @@ class ModelUnion:
         path = (*path, id(target))
         copy = {key: value for key, value in target.items() if key != "ref"}
         if target["type"] == "union":
-            choices = [kept for choice in self._choices(target) if (kept := self._narrowed(choice, classes, path))]
+            choices = [kept for choice in choices_of(target) if (kept := self._narrowed(choice, classes, path))]
             return copy | {"choices": choices} if choices else None
         key, content = _content_of(target)
         inner = content and self._narrowed(content, classes, path)
@@ -164,7 +165,7 @@ class ModelUnion:
         if part["type"] in _CLASSES:
             yield _Member(part, self._resolved(choice), depth=0)
         elif part["type"] == "union":
-            for member in self._choices(part):
+            for member in choices_of(part):
                 yield from self._members(member, member, path)
         elif content := _content_of(part)[1]:
             is_list = part["type"] in {"list", "tuple"}
@@ -175,10 +176,6 @@ class ModelUnion:
         while part["type"] == "definition-ref":  # an alias of an alias takes several steps
             part = self._definitions[part["schema_ref"]]
         return part
-
-    @staticmethod
-    def _choices(union: Schema) -> list[Schema]:
-        return [choice[0] if isinstance(choice, tuple) else choice for choice in union["choices"]]  # it has a label
 
 
 def _twins_among(members: list[_Member]) -> dict[type, frozenset[type]]:

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-type Schema = Mapping[str, Any]
+from claim_check.messages.model_schemas import SCALARS, Schema
 
 NOT_FOR_PARSING: Final = frozenset(
     {
@@ -15,8 +15,6 @@ NOT_FOR_PARSING: Final = frozenset(
     }
 )
 """The keys of a core schema that hold the application's data, or that only affect its output."""
-
-SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 
 
 class ModelField(NamedTuple):
