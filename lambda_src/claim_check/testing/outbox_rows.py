@@ -3,7 +3,6 @@
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any
 
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import TableWrite
@@ -12,7 +11,7 @@ from claim_check.outbox.items import OutboxItems, outbox_row
 from claim_check.outbox.rows import OutboxRow, refused_type
 from claim_check.runtime import Runtime
 from claim_check.spec.tables import PARTITION_KEY
-from claim_check.testing.committed_items import CommittedItems, WatchedReads, continues
+from claim_check.testing.committed_items import CommittedItems, WatchedReads, identity_of
 from claim_check.testing.inbox import UnitOfRun, is_event
 from claim_check.testing.results import OUTBOX_TABLE
 lazy from claim_check.testing.tables import TablesOfClient
@@ -27,10 +26,8 @@ class OutboxRows(OutboxItems):
         self._writes = writes
         self._tables = tables
         self.items = CommittedItems(writes)
-        self._runs: dict[int, Sequence[TableWrite]] = {}
+        self._runs: dict[int, CommittedItems] = {}
         """The writes of each call of `run`, or a function like it, whose handler has used this outbox."""
-        self._own = _RowIndex()
-        self._of_run = _RowIndex()
         self._lock = threading.RLock()
 
     def reader(self) -> TablesOfClient | None:
@@ -60,12 +57,12 @@ class OutboxRows(OutboxItems):
                 fix="to stage in a PostgreSQL transaction, pass the database URL: InMemoryOutbox(database=url)",
             )
         if isinstance(unit := find_unit(tx), UnitOfRun) and unit.committed is not self._writes:
-            self._runs[id(unit.committed)] = unit.committed
+            self._runs.setdefault(id(unit.committed), CommittedItems(unit.committed))
         return super().join(tx)
 
     def take_rows_of_runs(self) -> list[OutboxRow]:
         """Return the events that handlers have committed in runs of their own since the last call."""
-        writes = [write for run in self._runs.values() for write in run]
+        writes = [write for run in self._runs.values() for write in run.writes]
         self._runs.clear()
         return [outbox_row(write.item or {}) for write in writes if is_event(write)]
 
@@ -77,10 +74,11 @@ class OutboxRows(OutboxItems):
         - Transactions that were opened with ``outbox.transaction()``.
         - Handler transactions that committed earlier in the same test run as ``tx``.
         """
-        rows = self._own.rows(self._writes, keys)
-        if isinstance(unit := find_unit(tx), UnitOfRun):
-            rows |= self._of_run.rows(unit.committed, keys)
-        return rows
+        places = [self.items]
+        if isinstance(unit := find_unit(tx), UnitOfRun) and (run := self._runs.get(id(unit.committed))):
+            places.append(run)
+        found = (items.last_write(identity_of(self.name, {PARTITION_KEY: key})) for items in places for key in keys)
+        return {write.key[PARTITION_KEY]: outbox_row(write.item) for write in found if write and write.item}
 
     def commit(self, writes: Sequence[TableWrite], *, token: str) -> int | None:  # noqa: ARG002 - commits are never retried
         with self._lock:
@@ -111,23 +109,3 @@ class _StoreOfTransaction(OutboxItems):
 
     def commit(self, writes: Sequence[TableWrite], *, token: str) -> int | None:  # noqa: ARG002 - they have the conditions
         return self._store.commit_after(self._reads, self.own_writes, token=token)
-
-
-class _RowIndex:
-    """Finds outbox rows in a growing list of writes. It reads each write once, since a load can stage many events."""
-
-    def __init__(self) -> None:
-        self._items: dict[object, Mapping[str, Any]] = {}
-        self._indexed: list[TableWrite] = []
-        self._lock = threading.Lock()
-
-    def rows(self, writes: Sequence[TableWrite], keys: Sequence[str]) -> dict[str, OutboxRow]:
-        with self._lock:
-            if not continues(writes, self._indexed):  # this is another run, or a test has cleared the list
-                self._items.clear()
-                self._indexed.clear()
-            for write in writes[len(self._indexed) :]:
-                self._indexed.append(write)
-                if write.table == OUTBOX_TABLE and write.item:
-                    self._items[write.item[PARTITION_KEY]] = write.item
-            return {key: outbox_row(self._items[key]) for key in keys if key in self._items}

@@ -1,4 +1,4 @@
-"""Stores an `InMemoryOutbox`'s rows in a PostgreSQL test database."""
+"""A PostgreSQL test database, which holds a run's inbox, or an `InMemoryOutbox`'s rows."""
 
 import re
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ def connect(url: str) -> Connection:
 
 
 class DatabaseOfTest(OwnDatabase):
-    """A test database that pools its connections only during `InMemoryOutbox.deliver`.
+    """A test database that pools its connections only while events are delivered.
 
     An open connection would stop a test framework from dropping the database.
     """

@@ -1,7 +1,7 @@
 """Chooses where a test commits: in memory, through a DynamoDB client, or in a PostgreSQL database."""
 
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import InvalidSetting
@@ -42,11 +42,7 @@ def inbox_table(
         yield InMemoryInbox(applied=writes, reader=tables or reader, tables=tables)
         return
     require_one_store(database, tables)
-    from claim_check.sql import PostgresInbox  # noqa: PLC0415 - needs psycopg
-    from claim_check.sql.database import OwnDatabase  # noqa: PLC0415 - needs psycopg
-    from claim_check.sql.migrations import migrate  # noqa: PLC0415 - needs psycopg
-    from claim_check.testing.sql_outbox import connect  # noqa: PLC0415 - needs psycopg
+    from claim_check.testing.sql_outbox import DatabaseOfTest  # noqa: PLC0415 - needs psycopg
 
-    with closing(OwnDatabase(lambda: connect(database))) as opened:
-        migrate(opened)
-        yield PostgresInbox(opened)
+    with DatabaseOfTest(database).inbox() as inbox:
+        yield inbox
