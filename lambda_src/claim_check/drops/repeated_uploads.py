@@ -19,7 +19,7 @@ from enum import Enum, auto
 from functools import partial
 from typing import Final, Protocol
 
-from claim_check.consume.outcomes import Outcome, Reading, retried_after_backoff, seconds_until
+from claim_check.consume.outcomes import DUPLICATE, Outcome, Reading, retried_after_backoff, seconds_until
 from claim_check.drops.file_rows import (
     KnownFile,
     adopt,
@@ -85,8 +85,6 @@ _WITHDRAWN: Final = (
     "this version has been deleted, and there is no record of loading the version that is now current. Fix: run "
     "claim-check catch-up to see whether it is missing"
 )
-
-_DUPLICATE: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 
 def why_not_replaced(row: InboxRow) -> str | None:
@@ -193,7 +191,7 @@ class RepeatedUploads:
             standing, current = self._standing_of(file)
             if standing is _Standing.OVERWRITTEN:
                 log.note("acknowledged: the file has been overwritten")
-                return _DUPLICATE
+                return DUPLICATE
             if standing is _Standing.WITHDRAWN and current is not None:
                 event = self._event_of(file.claim, current)
                 reading = replace(reading, delivery=replace(reading.delivery, body=encode(event)))
@@ -203,7 +201,7 @@ class RepeatedUploads:
             return self._denied(replace(reading, content=file.event), file, AccessDenied(str(error)), log)
         if standing is _Standing.WITHDRAWN and not _has_begun(file):  # it may have been loaded long ago
             log.telemetry.log("warning", _WITHDRAWN, **log.fields)
-            return _DUPLICATE
+            return DUPLICATE
         known = replace(reading, content=file.event)
         if file.row is None:
             return known
@@ -216,7 +214,7 @@ class RepeatedUploads:
         problem = None
         if any(self._inbox.look(key) for key in file.replacement_records()):
             if row.is_completed:
-                return _DUPLICATE
+                return DUPLICATE
             problem = _REPLACED
         elif file.has_other_content:
             problem = why_not_replaced(row) or (None if is_current else NOT_CURRENT)

@@ -128,7 +128,7 @@ def _written(value: object) -> str:
 
 
 def _parsed(kind: Any, text: str, name: str) -> Any:
-    base = next((option for option in get_args(kind) if option is not type(None)), kind) if _is_union(kind) else kind
+    base = _without_none(kind)
     if get_origin(base) is tuple and get_args(base)[0] is str:
         return tuple(word for part in text.split(",") if (word := part.strip()))
     value: Any = text
@@ -142,12 +142,8 @@ def _parsed(kind: Any, text: str, name: str) -> Any:
 
 def _checked(kind: Any, value: Any, name: str) -> Any:  # noqa: C901, PLR0911 - one rule per type
     origin, inner = get_origin(kind), get_args(kind)
-    if _is_union(kind):
-        return (
-            None
-            if value is None
-            else _checked(next(option for option in inner if option is not type(None)), value, name)
-        )
+    if origin is Union:
+        return None if value is None else _checked(_without_none(kind), value, name)
     if origin is Annotated:
         return _number(inner[0], value, inner[1], name)
     if kind in {int, float}:
@@ -191,5 +187,6 @@ def _number(kind: type, value: Any, allowed: Range, name: str) -> float:
     return number
 
 
-def _is_union(kind: Any) -> bool:
-    return get_origin(kind) is Union
+def _without_none(kind: Any) -> Any:
+    options = get_args(kind) if get_origin(kind) is Union else [kind]
+    return next(option for option in options if option is not type(None))
