@@ -14,10 +14,7 @@ from typing import Final, Protocol
 from claim_check.errors import ConsumeError, DeadlineExceeded, Unavailable, WorkerStopped
 from claim_check.per_process import PerProcess
 from claim_check.spec.backoff import Backoff
-from claim_check.telemetry import (
-    Silent,
-    Telemetry,
-)
+from claim_check.telemetry import Silent, Telemetry
 
 published_to: Final[ContextVar[set[str]]] = ContextVar("published_to")
 """The destinations that the running handler has published or staged events to. It's unset outside a handler."""

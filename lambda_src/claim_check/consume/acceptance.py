@@ -9,13 +9,7 @@ from typing import Any, Final
 
 from claim_check.consume.outcomes import Reading
 from claim_check.consume.reasons import reason_of
-from claim_check.errors import (
-    InvalidEnvelope,
-    PermanentError,
-    Stale,
-    UnsupportedVersion,
-    UntrustedReference,
-)
+from claim_check.errors import InvalidEnvelope, PermanentError, Stale, UnsupportedVersion, UntrustedReference
 from claim_check.handler.calling import synchronous
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Envelope

@@ -12,15 +12,7 @@ from typing import Any, Final
 from urllib.parse import unquote_plus
 
 from claim_check.errors import InvalidNotification, PermanentError
-from claim_check.ingest.events import (
-    MAX_KEY_BYTES,
-    SYNTHETIC,
-    Action,
-    ObjectEvent,
-    ObjectKey,
-    OtherEvent,
-    Seen,
-)
+from claim_check.ingest.events import MAX_KEY_BYTES, SYNTHETIC, Action, ObjectEvent, ObjectKey, OtherEvent, Seen
 
 type Parsed = ObjectEvent | OtherEvent | PermanentError
 """One record of a message: an object event, some other event, or the error that prevented parsing it."""

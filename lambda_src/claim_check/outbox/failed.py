@@ -20,12 +20,7 @@ class FailedRows:
     """Lets an operator list, retry, or discard the outbox rows that couldn't be sent."""
 
     def __init__(
-        self,
-        store: OutboxStore,
-        objects: ObjectStore,
-        settings: RelaySettings,
-        *,
-        runtime: Runtime = Runtime(),
+        self, store: OutboxStore, objects: ObjectStore, settings: RelaySettings, *, runtime: Runtime = Runtime()
     ) -> None:
         self._store = store
         self._objects = objects

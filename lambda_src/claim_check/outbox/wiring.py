@@ -9,9 +9,7 @@ from claim_check.outbox.rows import OutboxStore
 from claim_check.publish.wiring import producer, sender
 from claim_check.runtime import Runtime
 from claim_check.settings import OutboxSettings, RelaySettings
-from claim_check.spec.limits import (
-    OUTBOX_MAX_INLINE_BYTES,
-)
+from claim_check.spec.limits import OUTBOX_MAX_INLINE_BYTES
 from claim_check.spec.tables import is_database_url
 lazy from claim_check.outbox.delays import Delays
 lazy from claim_check.outbox.relay import Relay

@@ -140,15 +140,7 @@ class ObjectStore(ObjectReader, Protocol):
         """Start a multipart upload, and return its ID. The object doesn't exist until the upload is completed."""
 
     def upload_part(
-        self,
-        *,
-        bucket: str,
-        key: str,
-        upload_id: str,
-        number: int,
-        body: IO[bytes],
-        content_length: int,
-        sha256: str,
+        self, *, bucket: str, key: str, upload_id: str, number: int, body: IO[bytes], content_length: int, sha256: str
     ) -> UploadedPart:
         """Upload or replace a part, whose SHA-256 S3 verifies. Raises `UploadGone` or `WriteConflict`."""
 

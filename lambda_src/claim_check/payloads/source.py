@@ -87,11 +87,7 @@ class PayloadSource:
 
 @contextmanager
 def opened(
-    content: Readable,
-    *,
-    max_bytes: int,
-    part_size: PartSize = lambda _: None,
-    on_progress: OnProgress | None = None,
+    content: Readable, *, max_bytes: int, part_size: PartSize = lambda _: None, on_progress: OnProgress | None = None
 ) -> Iterator[PayloadSource]:
     """Open and hash an event's payload. A source that cannot seek is copied to a temporary file.
 

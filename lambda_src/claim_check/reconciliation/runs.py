@@ -163,11 +163,7 @@ class Reconciliation(ABC):
         return self._call(remaining_seconds, only_if_due=True)
 
     def run(
-        self,
-        *,
-        remaining_seconds: float = math.inf,
-        restart: bool = False,
-        on_progress: OnProgress | None = None,
+        self, *, remaining_seconds: float = math.inf, restart: bool = False, on_progress: OnProgress | None = None
     ) -> Report:
         """Continue the unfinished run, or start one. With ``restart``, always start from the beginning."""
         return self._call(remaining_seconds, restart=restart, on_progress=on_progress)
@@ -181,12 +177,7 @@ class Reconciliation(ABC):
         """Record an invocation's metrics. This is called even if no run was due."""
 
     def _call(
-        self,
-        seconds: float,
-        *,
-        only_if_due: bool = False,
-        restart: bool = False,
-        on_progress: OnProgress | None = None,
+        self, seconds: float, *, only_if_due: bool = False, restart: bool = False, on_progress: OnProgress | None = None
     ) -> Report:
         run = Run(self._checkpoint, self._runtime, seconds, on_progress)
         if not run.take(self._scope):

@@ -110,15 +110,7 @@ class InMemoryObjects:
             return upload_id
 
     def upload_part(
-        self,
-        *,
-        bucket: str,
-        key: str,
-        upload_id: str,
-        number: int,
-        body: IO[bytes],
-        content_length: int,
-        sha256: str,
+        self, *, bucket: str, key: str, upload_id: str, number: int, body: IO[bytes], content_length: int, sha256: str
     ) -> UploadedPart:
         with self.faults.around("upload_part"):
             upload = self._upload(bucket, key, upload_id)

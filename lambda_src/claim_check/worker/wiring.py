@@ -11,10 +11,7 @@ from claim_check.consume.wiring import consumer
 from claim_check.messages.delivery import MessageQueue
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
-from claim_check.spec.limits import (
-    WORKER_GRACE_SECONDS,
-    WORKER_VISIBILITY_SECONDS,
-)
+from claim_check.spec.limits import WORKER_GRACE_SECONDS, WORKER_VISIBILITY_SECONDS
 from claim_check.worker.loop import Worker
 lazy from claim_check.aws.queue_limits import check_retry_for
 
