@@ -1,14 +1,12 @@
 """Stores archived dead-lettered messages in S3."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import batched, islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -30,10 +28,7 @@ from claim_check.messages.delivery import Delivery, is_fifo
 from claim_check.payloads.objects import ObjectExists
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.spec.object_keys import ARCHIVE_PREFIXES
-
-if TYPE_CHECKING:
-    from mypy_boto3_s3 import S3Client
-
+lazy from claim_check.stub_types import S3Client
 
 PARALLEL_READS: Final = 16
 DELETE_KEYS: Final = 1000

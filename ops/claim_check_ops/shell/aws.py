@@ -1,14 +1,12 @@
 """AWS helpers for the CLI: clients, pagination, error messages, and SQS queue attributes."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from email.utils import mktime_tz, parsedate_tz
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.session import Session
@@ -20,9 +18,7 @@ from claim_check.errors import ReadRefused, Unavailable
 from claim_check.messages.delivery import is_fifo, queue_name
 from claim_check.private_apis.credential_errors import is_expiry
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
-
-if TYPE_CHECKING:
-    from mypy_boto3_sqs import SQSClient
+from claim_check.stub_types import SQSClient
 
 _QUOTED_REQUEST: Final = re.compile(
     r"\s*(The Canonical String|x-amz-security-token\s*[:=]|AWS4-\w+-\S+ |Credential=|Signature=).*",

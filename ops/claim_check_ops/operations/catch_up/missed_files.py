@@ -3,15 +3,13 @@
 A run saves no progress. The inbox detects a file that is enqueued twice, so you can kill a run and repeat it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from itertools import batched, compress
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 
 from claim_check.aws.s3 import is_listed_as_archived, may_be_archived, stored_version
 from claim_check.drops.file_rows import (
@@ -40,13 +38,10 @@ from claim_check.publish.sending import send_all
 from claim_check.runtime import Retry, Runtime
 from claim_check.settings import DEDUPLICATING_MODES, ConsumerSettings, DropLocation
 from claim_check.spec.limits import SQS_MAX_BATCH_ENTRIES
+from claim_check.stub_types import S3Client
 from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS
 from claim_check_ops.operations.catch_up.wording import BadStart, Risk
 from claim_check_ops.operations.notes import Note
-
-if TYPE_CHECKING:
-    from mypy_boto3_s3 import S3Client
-
 
 State = Literal["missed", "loaded", "unfinished", "tooOld", "overwritten", "skipped", "changed", "archived"]
 """A file's state, according to the inbox.

@@ -1,22 +1,18 @@
 """Lets operators see and stop each other's redrives. A running redrive puts a tag on its dead-letter queue."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
+from claim_check.stub_types import SQSClient
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.report import Report
 from claim_check_ops.shell.text import counted, operator
-
-if TYPE_CHECKING:
-    from mypy_boto3_sqs import SQSClient
 
 _PREFIX: Final = "claim-check:redrive:"
 _STOP: Final = ":stop"

@@ -1,7 +1,5 @@
 """Reads the messages in a consumer's dead-letter queue and its archive, without removing them."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Generator, Iterator, Sequence
@@ -10,7 +8,7 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
-from typing import TYPE_CHECKING, ClassVar, Final, Protocol, Self, cast
+from typing import ClassVar, Final, Protocol, Self, cast
 
 from botocore.exceptions import ClientError
 
@@ -29,6 +27,7 @@ from claim_check.payloads.objects import ObjectStore
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings
 from claim_check.spec.limits import SQS_MAX_IN_FLIGHT
+from claim_check.stub_types import SQSClient
 from claim_check.worker.wiring import polled_queue
 from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.components import Consumer, Ingest
@@ -41,10 +40,6 @@ from claim_check_ops.operations.events.inspector import PARALLEL, MessageInspect
 from claim_check_ops.operations.events.source_queues import Origins
 from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest
-
-if TYPE_CHECKING:
-    from mypy_boto3_sqs import SQSClient
-
 
 WINDOW: Final = 200
 """The number of messages to read in one batch, which this package calls a window."""

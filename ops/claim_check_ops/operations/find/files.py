@@ -1,16 +1,15 @@
 """Searches a consumer's ``load_from`` locations for files that it never received, and for files named by ``--id``."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.inbox import InboxReader
 from claim_check.runtime import Runtime
 from claim_check.settings import DropLocation
+from claim_check.stub_types import ObjectVersionTypeDef
 from claim_check_ops.operations.catch_up.missed_files import CatchUp, File
 from claim_check_ops.operations.find.results import (
     CHANGED,
@@ -28,10 +27,6 @@ from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import iso
 lazy from claim_check_ops.operations.find.consumers import ConsumerSearch
 lazy from claim_check_ops.operations.find.reading import Meter, Reading
-
-if TYPE_CHECKING:
-    from mypy_boto3_s3.type_defs import ObjectVersionTypeDef
-
 
 _PAGE_KEYS: Final = 1000
 """The number of keys in one page of an S3 listing."""

@@ -1,7 +1,5 @@
 """Assembles the status report from the reads of each component, and adds the account's alarms."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -9,13 +7,14 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from claim_check.errors import InvalidSetting
 from claim_check.messages.delivery import queue_name
 from claim_check.settings import ConsumerSettings, RelaySettings
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check.spec.tables import is_database_url
+from claim_check.stub_types import CloudWatchClient
 from claim_check_ops.discovery import components as deployed
 from claim_check_ops.discovery.catalog import UNNAMED, Target, discover
 from claim_check_ops.discovery.inventory import (
@@ -37,10 +36,6 @@ from claim_check_ops.operations.status.parallel_reads import ParallelReads
 from claim_check_ops.operations.status.postgres import locks, pending_migrations
 from claim_check_ops.shell import aws
 from claim_check_ops.shell.text import iso
-
-if TYPE_CHECKING:
-    from mypy_boto3_cloudwatch import CloudWatchClient
-
 
 type _Deployments = Sequence[deployed.Component[Any]]
 

@@ -1,7 +1,5 @@
 """Reads the `facts` about one deployed component, such as a consumer or an outbox, and runs `checks` on them."""
 
-from __future__ import annotations
-
 import heapq
 import re
 import time
@@ -11,7 +9,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from itertools import islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -27,6 +25,7 @@ from claim_check.outbox.rows import OutboxRow, own_destinations
 from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.spec.backoff import DEFAULT_BACKOFF
 from claim_check.spec.tables import OutboxState, is_database_url
+from claim_check.stub_types import CloudWatchClient, SQSClient
 from claim_check.webhooks.table import DynamoDbEndpoints
 from claim_check_ops.discovery import components as deployed
 from claim_check_ops.discovery.file_routes import RouteFault, route_faults
@@ -50,11 +49,6 @@ from claim_check_ops.operations.status.model import Component
 from claim_check_ops.operations.status.parallel_reads import ParallelReads, rows_in
 from claim_check_ops.shell import aws
 from claim_check_ops.shell.suggestions import is_emulator
-
-if TYPE_CHECKING:
-    from mypy_boto3_cloudwatch import CloudWatchClient
-    from mypy_boto3_sqs import SQSClient
-
 
 MAX_ENDPOINTS: Final = 20
 """The maximum number of webhook endpoints to show for each table. Those with the most failures are chosen."""

@@ -1,13 +1,11 @@
 """Finds the queues and rows that removed components have left behind, which nothing processes any more."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections import Counter
 from collections.abc import Collection, Iterable
 from itertools import islice
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from botocore.exceptions import ClientError
 
@@ -17,6 +15,7 @@ from claim_check.errors import ClaimCheckError
 from claim_check.messages.delivery import queue_name
 from claim_check.outbox import wiring
 from claim_check.settings import ConsumerSettings, RelaySettings
+from claim_check.stub_types import CloudWatchClient, SQSClient
 from claim_check_ops.operations.status import checks
 from claim_check_ops.operations.status.facts import MAX_ROWS, UNSENT
 from claim_check_ops.operations.status.metrics import read_metrics
@@ -25,11 +24,6 @@ from claim_check_ops.operations.status.model import Component
 from claim_check_ops.operations.status.parallel_reads import rows_in
 from claim_check_ops.shell import aws
 lazy from claim_check.sql.outbox import PostgresOutbox
-
-if TYPE_CHECKING:
-    from mypy_boto3_cloudwatch import CloudWatchClient
-    from mypy_boto3_sqs import SQSClient
-
 
 OWN_QUEUE: Final = re.compile(r"-(?!20\d\d[01]\d[0-3]\d)[0-9A-F]{8}(\.fifo)?$")  # a date is no hash
 """Matches the hash suffix that `MessageQueue` gives to source queue names. CloudFormation names the other queues."""

@@ -1,20 +1,15 @@
 """Reads the recent per-minute metrics of a component's functions and queues from CloudWatch."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from claim_check.errors import Unavailable
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
+from claim_check.stub_types import CloudWatchClient, MetricDataQueryTypeDef
 from claim_check_ops.operations.status.facts import WINDOW, Metrics
 from claim_check_ops.operations.status.minute_cache import once_a_minute
-
-if TYPE_CHECKING:
-    from mypy_boto3_cloudwatch import CloudWatchClient
-    from mypy_boto3_cloudwatch.type_defs import MetricDataQueryTypeDef
 
 
 class _Query(NamedTuple):
