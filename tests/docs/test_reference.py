@@ -116,9 +116,13 @@ def test_every_setting_is_documented() -> None:
             assert set(map(kind.variable, names)) <= rows("settings.md").keys(), kind
 
 
-def test_every_metric_is_described_with_its_unit() -> None:
-    described = {name: rest.partition(" |")[0] for name, rest in rows("metrics.md").items()}
-    assert described == {value: telemetry.unit_of(value) for name, value in vars(Metric).items() if name.isupper()}
+def test_every_metric_is_described() -> None:
+    assert rows("metrics.md").keys() == {value for name, value in vars(Metric).items() if name.isupper()}
+
+
+def test_the_page_names_every_unit_of_a_metric() -> None:
+    (sentence,) = re.findall(r"The unit is .*", (REFERENCE / "metrics.md").read_text(encoding="utf-8"))
+    assert set(re.findall(r"`(\w+)`", sentence)) == set(map(telemetry.unit_of, rows("metrics.md")))
 
 
 def states(heading: str) -> list[list[list[str]]]:
