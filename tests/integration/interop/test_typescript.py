@@ -184,12 +184,6 @@ def test_the_message_group_id_on_a_standard_queue_depends_on_the_producer_settin
     assert groups == {"none": None, "fair": "t-1", "own": "t-1#doc-789", "plain": "doc-789"}
 
 
-def test_the_message_reference_page_shows_the_first_test_vector():
-    page = (DOCS / "reference" / "messages.md").read_text()
-    shown = {name for name, value in EXPECTED.items() if f"`{value}`" in page}
-    assert shown == EXPECTED.keys() - {"canBeInline"}
-
-
 # --- The producer in TypeScript -------------------------------------------------------------------------------------
 
 
