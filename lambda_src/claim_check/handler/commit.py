@@ -1,7 +1,14 @@
-"""Retries a commit after conflicts, throttling, and lost responses, and tells a lost race from a handler's own error.
+"""Retries a commit until the database responds, and defines the errors that a commit can end in.
 
-Retrying is safe because every commit is conditional on the inbox row: once one request has succeeded, a repeat can't
-apply the writes again. See docs/internals/protocol.md#at-the-commit.
+A request that timed out may still have committed. Repeating it is safe, because every commit requires the inbox row to
+be ``IN_PROGRESS`` with the attempt's token. After one success, that's no longer true, so nothing is written twice.
+
+What follows a failure depends on its error:
+
+- `Unavailable`, such as throttling or a lost response: `commit` repeats the request, without calling the handler again.
+- `TransactionConflict` or `LostRace`: the handler's data may be stale, so `CallLoop` calls the handler again.
+- `CommitFailed`: the attempt fails. If the error is ``refunded``, the attempt doesn't count toward ``max_attempts``.
+- `LostLease`: another delivery has taken over the event, and this one stops.
 """
 
 from collections.abc import Callable, Mapping
@@ -24,58 +31,34 @@ _COUNTED_FROM: Final = 4
 _USUAL_CONFLICT_SECONDS: Final = 60
 """For this long, DynamoDB's conflicts aren't counted. They're routine when many processes update the same item."""
 
-SAME_ITEM: Final = "writes with different keys are to the same item"
-"""Part of a commit's error. A load avoids that error by splitting its batch, so one write then overwrites the other."""
 
-
-class CommitUnavailable(CommitFailed):
-    """The commit failed because of conflicts, throttling, or an outage. The attempt doesn't count."""
-
-    refunded = True
-
-
-class TransactionConflict(CommitUnavailable):
-    """Another transaction changed the same rows. The handler can be called again within the same attempt."""
-
-    may_be_from_heartbeat = False
-    """Whether that transaction may have been the worker's own heartbeat, rather than another message's."""
-
-
-class Deadlock(TransactionConflict):
-    """Two transactions waited for each other's locks."""
-
-    gave_way = False
-    """Whether the library canceled this transaction because of other transactions' deadlocks."""
-
-
-class EmptyKey(TransactionLimit):
-    """A key attribute is None or empty. When a file's rows are being loaded, this means that the file is invalid."""
-
-
-def commit[Answer](
-    write: Callable[[], Answer], deadline: Deadline, runtime: Runtime, **log_fields: str | float | None
-) -> Answer:
+def commit[Result](
+    write: Callable[[], Result], deadline: Deadline, runtime: Runtime, **log_fields: str | float | None
+) -> Result:
     """Call ``write`` until it stops raising `Unavailable`. Raise `CommitUnavailable` if time runs out first."""
-    deadline.check()
+    deadline.check()  # a handler that overran its deadline may already have been reported as failed
     began = runtime.monotonic()
     failures = 0
     while True:
         try:
-            with span("commit"), deadline.timeout_explained_by(_unanswered), blocking_call():
+            # `blocking_call` lets other messages' async handlers run while this thread waits.
+            with span("commit"), deadline.timeout_explained_by(_no_response), blocking_call():
                 return write()
         except Unavailable as error:
             failures += 1
-            pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
-            if deadline.remaining() <= pause:
+            delay = _COMMIT_BACKOFF.pause(failures, runtime.random())
+            if deadline.remaining() <= delay:
                 raise CommitUnavailable(str(error)) from None
+            # DynamoDB's code means only that an item was busy. Our class of that name is for PostgreSQL's rollbacks.
             is_conflict = error._aws_code == "TransactionConflict"  # noqa: SLF001 - not public API
             is_usual = is_conflict and runtime.monotonic() - began < _USUAL_CONFLICT_SECONDS
             report_repeat(error, failures, runtime, log_fields, is_usual=is_usual)
             with blocking_call():
-                runtime.sleep(pause)
+                runtime.sleep(delay)
 
 
-def _unanswered() -> CommitUnavailable:
+def _no_response() -> CommitUnavailable:
+    """Return the error to report if Lambda times out during a commit, so that the handler isn't blamed."""
     return CommitUnavailable("the database did not respond to the commit before the function's timeout")
 
 
@@ -88,7 +71,7 @@ def report_repeat(
     is_usual: bool = False,
 ) -> None:
     """Log a commit that's repeated after ``failures`` failures in a row, and count it unless it ``is_usual``."""
-    if failures.bit_count() == 1 or failures % _LOG_EVERY == 0:  # a worker can retry a commit for hours
+    if failures.bit_count() == 1 or failures % _LOG_EVERY == 0:  # 1, 2, 4, 8, ...: a worker can retry for hours
         fix = ". Fix: sort the rows by key before you write them" if isinstance(error, Deadlock) else ""
         runtime.telemetry.log(
             "warning", f"the commit is repeated: {error}{fix}", errorCode=error.code, attempts=failures, **log_fields
@@ -97,10 +80,33 @@ def report_repeat(
         runtime.telemetry.count(error.code)
 
 
-# --- Races with other writers ---------------------------------------------------------------------------------------
+class CommitUnavailable(CommitFailed):
+    """The commit failed because of conflicts, throttling, or an outage. The attempt doesn't count."""
+
+    refunded = True
+
+
+# --- Errors that the stores and `CallLoop` share. Skip from here on a first reading -----------------------------------
 
 MAX_CALLS: Final = 20
 """The most times that a handler is called in one attempt if it keeps losing races."""
+
+SAME_ITEM: Final = "writes with different keys are to the same item"
+"""Text in a `CommitFailed`. A load that finds it splits its batch, so that the later write overwrites the earlier."""
+
+
+class TransactionConflict(CommitUnavailable):
+    """PostgreSQL rolled the transaction back, because another one changed the same rows."""
+
+    may_be_from_heartbeat = False
+    """Whether the other one may have been this worker's own renewal of its lease, rather than another message's."""
+
+
+class Deadlock(TransactionConflict):
+    """Two transactions waited for each other's locks."""
+
+    gave_way = False
+    """Whether the library canceled this transaction because of other transactions' deadlocks."""
 
 
 class LostRace(Exception):
@@ -108,9 +114,8 @@ class LostRace(Exception):
 
     Attributes:
         error: The error that fails the attempt if the handler isn't called again.
-        condition: The handler's write condition that failed. If it fails again in the next call of the handler,
-            ``error`` is raised. The value is None when the cause was a change to an item that the handler read with
-            ``tx.get``. Such a change is always a race.
+        condition: The handler's write condition that failed, or None if an item changed after ``tx.get``. A condition
+            that fails twice in a row is simply false, so ``error`` is then raised.
     """
 
     def __init__(self, error: ConsumeError, *, condition: object = None) -> None:
@@ -131,6 +136,10 @@ class Outraced(CommitFailed):
 
 class NoTimeAfterRace(Outraced):
     """Another writer may have changed the handler's data first, and there's no time to call the handler again."""
+
+
+class EmptyKey(TransactionLimit):
+    """A key attribute is None or empty. When a file's rows are being loaded, this means that the file is invalid."""
 
 
 def is_interruption(error: BaseException) -> bool:

@@ -1,7 +1,11 @@
-"""Decides whether a delivery may take the lease on an inbox row, and what to do if it may not.
+"""The gate's rules: `may_take` says whether a delivery gets the lease on its event, and `judge` says why not.
 
-Throughout, ``wanted`` is the row that the delivery is trying to write, with its own token and lease. See
-docs/internals/protocol.md#at-the-gate.
+Both compare the stored inbox ``row`` with ``wanted``, the row that the delivery is trying to write. In a row:
+
+- ``fingerprint`` identifies the event's content: the payload's SHA-256, the event type, and its version. A load appends
+  its progress, which ``event_fingerprint`` leaves out.
+- ``owner`` is a random token, which is new for each lease.
+- ``sqs_message_id`` stays the same when SQS redelivers a message, but a redriven or republished one has a new ID.
 """
 
 from enum import Enum, auto
@@ -9,61 +13,53 @@ from typing import Final
 
 from claim_check.inbox.rows import InboxRow
 
-UNLIMITED_ATTEMPTS: Final = 1_000_000_000
-
-
-class Verdict(Enum):
-    """Why a delivery did not get the lease."""
-
-    DONE = auto()
-    """The row was completed under this attempt's own token. Acknowledge the message."""
-
-    DUPLICATE = auto()
-    """The event is already completed. Acknowledge the message."""
-
-    CONFLICT = auto()
-    """The idempotency key was already used for different content."""
-
-    WAIT = auto()
-    """Another delivery holds the lease. Return the message to the queue."""
-
-    DEAD_LETTERED = auto()
-    """A copy of this message is already in the DLQ. Acknowledge the message."""
-
-    FINISH_DEAD_LETTERING = auto()
-    """An earlier delivery of this message started to dead-letter it, but hasn't finished."""
-
-    EXHAUSTED = auto()
-    """The event has no attempts left. Dead-letter the message with the reason for its last failure."""
+UNLIMITED_ATTEMPTS: Final = 1_000_000_000  # a number, so that the databases can compare with it
 
 
 def may_take(  # noqa: PLR0911 - one return for each case of the protocol
     row: InboxRow | None, wanted: InboxRow, *, now: float, max_attempts: int
 ) -> bool:
-    """Whether a delivery may take the lease, given the stored ``row``.
+    """Whether a delivery may take the lease.
 
-    A redriven message has a new SQS message ID, which is how the gate tells it from a redelivery of the original.
-
-    The database has to evaluate this rule atomically with the write, so `claim_check.dynamodb.inbox` repeats it as a
-    condition expression, and `claim_check.sql.inbox` as SQL. Contract tests check that all three agree.
+    The database evaluates this rule atomically with the write, so only one of two racing deliveries wins. For that,
+    `claim_check.dynamodb.inbox` and `claim_check.sql.inbox` repeat it. Contract tests check that all three agree.
     """
-    if row is None:
+    if row is None:  # the event is new
         return True
     if row.event_fingerprint != wanted.fingerprint or row.attempts >= max_attempts:
         return False
     another_message = row.sqs_message_id != wanted.sqs_message_id
     lease_ended = row.lease_until <= now
     match row.state:
-        case "FAILED":
-            return True
-        case "IN_PROGRESS":
-            return lease_ended
-        case "DEAD_LETTERED":
-            return another_message
-        case "DEAD_LETTERING":  # SQS moved the message to the DLQ itself, and it was then redriven
-            return another_message and lease_ended
         case "COMPLETED":
             return False
+        case "FAILED":  # this is the retry
+            return True
+        case "IN_PROGRESS":  # its consumer may have crashed. If it's only slow, the new token stops its commit
+            return lease_ended
+        case "DEAD_LETTERED":  # a redrive starts again, but a redelivery of the original doesn't
+            return another_message
+        case "DEAD_LETTERING":  # a consumer died midway, SQS moved the message to the DLQ itself, and it was redriven
+            return another_message and lease_ended
+
+
+class Verdict(Enum):
+    """Why a delivery didn't get the lease, and what to do with its message."""
+
+    DUPLICATE = auto()
+    """The event is already completed, perhaps by a consumer that crashed right after its commit. Delete the message."""
+    DONE = auto()
+    """The event was completed under this delivery's own token. Delete the message."""
+    CONFLICT = auto()
+    """The idempotency key was already used for different content. Dead-letter the message, and leave the row alone."""
+    WAIT = auto()
+    """Another delivery holds the lease, and may still fail. Leave the message in the queue."""
+    EXHAUSTED = auto()
+    """The event has no attempts left. Dead-letter the message with the reason for its last failure."""
+    FINISH_DEAD_LETTERING = auto()
+    """An earlier delivery of this message started to dead-letter it, but hasn't finished. Send the copy again."""
+    DEAD_LETTERED = auto()
+    """A copy of this message is already in the DLQ. Delete the message."""
 
 
 def judge(row: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> Verdict:
@@ -77,7 +73,7 @@ def judge(row: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> 
         return Verdict.DEAD_LETTERED
     if row.state == "DEAD_LETTERING" and same_message:
         return Verdict.FINISH_DEAD_LETTERING
-    alive = row.state == "IN_PROGRESS" and row.lease_until > now
-    if row.attempts >= max_attempts and not alive:
+    is_running = row.state == "IN_PROGRESS" and row.lease_until > now
+    if row.attempts >= max_attempts and not is_running:  # a last attempt that's still running may succeed
         return Verdict.EXHAUSTED
     return Verdict.WAIT
