@@ -32,7 +32,6 @@ from claim_check_ops.operations.dlq.announcement import Announcement
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.report import Report
 from claim_check_ops.operations.erase import erasure
-from claim_check_ops.operations.inbox.rerun import KeptMessages
 from claim_check_ops.operations.verify.checks import Check
 from claim_check_ops.operations.verify.plan import Plan
 from claim_check_ops.shell.text import iso
@@ -61,7 +60,6 @@ def pipeline(cli, **options):
     cli.patch.setattr("time.time", world.clock.now)
     cli.patch.setattr(inbox_stores, "inbox_table", lambda _: dlq.inbox)
     cli.patch.setattr(DeadLetterQueue, "of", lambda *_, **__: world.dlq())
-    cli.patch.setattr(KeptMessages, "of", lambda _, url: KeptMessages(**vars(world.dlq()) | {"url": url}))
     return world
 
 

@@ -380,25 +380,25 @@ def rerun(
         try:
             show_report(report, as_json=as_json, verb="rerun", **plan.notes)
         finally:
-            warn_of_blocked_groups(report, plan.events)
+            warn_of_blocked_groups(report, plan.source.dlq)
 
 
 def _show_preview(plan: RerunPlan, preview: Preview, *, as_json: bool) -> None:
-    limit = plan.options.limit
+    limit = plan.limit
     parts: list[Table | str] = [plan_table(preview.steps, "rerun")]
     if steps := preview.with_action("send"):
-        cells = [_rerun_cells(step, plan.events) for step in steps[:_LISTED]]
+        cells = [_rerun_cells(step, plan.source) for step in steps[:_LISTED]]
         parts.append(terminal.table(None, ("!event", "tenant", "type", "state", "!since"), cells))
         if len(steps) > _LISTED:
             parts.append(f"These are the first {_LISTED} of {len(steps):,} events. To list all, add --json.")
-        parts += consequences(steps, plan.events)
+        parts += consequences(steps, plan.source)
     parts.append(how_to_start(preview, limit, "rerun"))
     terminal.show(lambda: plan_document(preview.steps, limit) | {"dryRun": True, **plan.notes}, *parts, as_json=as_json)
     if plan.leaves_work_undone or not preview.succeeded:
         raise typer.Exit(terminal.FAILED)
 
 
-def _rerun_cells(step: Planned, events: KeptMessages) -> tuple[object, ...]:
+def _rerun_cells(step: Planned, source: KeptMessages) -> tuple[object, ...]:
     message = step.message
-    since = iso(events.row_with(message).updated_at)
-    return message.event_id or message.id, message.known_tenant, message.known_type, former_state(step, events), since
+    since = iso(source.row_with(message).updated_at)
+    return message.event_id or message.id, message.known_tenant, message.known_type, former_state(step, source), since

@@ -11,7 +11,7 @@ from claim_check.foreign import Decoded, RawMessage
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.testing import run, run_exported
 from claim_check_ops.operations.dlq.export import export_message
-from claim_check_ops.operations.inbox.rerun import InboxSource
+from claim_check_ops.operations.inbox.rerun import KeptMessages
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.foreign_world import CONTENT, FOREIGN, FOREIGN_BUCKET, notification, pointer, size, text
 from tests.support.harness import Sent
@@ -66,7 +66,7 @@ class Consumer(DlqWorld):
     def rerun(self, handler=None):
         """Send the message of the one row as the command does."""
         (row,) = self.table.rows.values()
-        (delivery,) = InboxSource([row], self.dlq().settings).take(1)
+        (delivery,) = KeptMessages(self.dlq(), [row]).take(1)
         self.inbox().rerun(row)
         self.send_body(delivery.body, attributes={**delivery.attributes, "redrive": text('{"rerun":true}')})
         self.settle(lambda: self.consumer(handler))

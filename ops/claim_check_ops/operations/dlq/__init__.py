@@ -2,8 +2,9 @@
 
 The modules that decide, such as `planner`, report codes and facts. `wording` has the sentence for each code.
 
-To read dead letters from another operation, call `queue.DeadLetterQueue.sample`. SQS can't show a message without
-hiding it from other readers, so every read releases what it doesn't delete.
+A redrive takes its messages from `sources`. To read dead letters from another operation, call
+`queue.DeadLetterQueue.sample`. SQS can't show a message without hiding it from other readers, so every read releases
+what it doesn't delete.
 
 **There are two kinds of dead letter.** The consumer sends a copy, which has a new SQS message ID and carries its
 reason, and marks the inbox row ``DEAD_LETTERED``. But after too many receives, SQS moves the message itself. That one

@@ -20,7 +20,7 @@ from claim_check.publish.parallel import ParallelCalls
 from claim_check.spec.tables import dead_letter_keys
 from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE, FIRST_MESSAGE_ID, ORIGINAL_MESSAGE_ID
 from claim_check_ops.operations.dlq.inbox_copies import kept_delivery, kept_messages
-from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample, Source
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.operations.dlq.selecting import (
     checked_selection,
     ids_of,
@@ -28,6 +28,7 @@ from claim_check_ops.operations.dlq.selecting import (
     unambiguous,
     unmatched_ids,
 )
+from claim_check_ops.operations.dlq.sources import Source
 from claim_check_ops.operations.dlq.uploads import is_by_name
 from claim_check_ops.operations.dlq.views import Document
 from claim_check_ops.operations.events.advice import committed_items, what_stays

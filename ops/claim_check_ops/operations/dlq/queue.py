@@ -2,13 +2,13 @@
 
 import sys
 from collections import Counter
-from collections.abc import Callable, Collection, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
-from typing import ClassVar, Final, Protocol, Self, cast
+from typing import ClassVar, Final, Self, cast
 
 from botocore.exceptions import ClientError
 
@@ -34,6 +34,7 @@ from claim_check_ops.discovery.components import Consumer, Ingest
 from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
 from claim_check_ops.operations.dlq.ingests import NoRows, NotificationInspector, queue_settings
 from claim_check_ops.operations.dlq.role import ConsumerRole
+from claim_check_ops.operations.dlq.sources import ArchiveSource, QueueSource, Source
 from claim_check_ops.operations.events.advice import ONLY_HERE
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.inspector import PARALLEL, MessageInspector
@@ -67,36 +68,6 @@ class Observer:
         return nullcontext(lambda _: None)
 
 
-class Source(Protocol):
-    """A place that holds dead letters: the queue, read by a `DeadLetterReader`, its archive, or inbox rows."""
-
-    @property
-    def name(self) -> str:
-        """``queue``, ``archive``, or ``inbox``."""
-
-    @property
-    def ordered(self) -> bool:
-        """Whether the messages in a group must stay in order."""
-
-    def take(self, count: int) -> Sequence[Delivery]:
-        """Return up to ``count`` more messages, or an empty sequence if there are none left."""
-
-    def keep(self) -> None:
-        """Keep the taken messages hidden from other readers. Call this regularly."""
-
-    def remove(self, taken: Sequence[Delivery]) -> Collection[str]:
-        """Delete messages, and return the IDs of any that couldn't be deleted."""
-
-
-def is_at_limit(source: Source) -> bool:
-    return isinstance(source, DeadLetterReader) and source.at_limit
-
-
-def backlog_of(source: Source) -> Backlog:
-    """Return what a source held when the read began. Only a queue has arrivals."""
-    return source.backlog if isinstance(source, DeadLetterReader) else Backlog()
-
-
 class _WatchedArchive(S3DeadLetterArchive):
     """An archive that reports each read. A FIFO archive can take many minutes to yield its first message."""
 
@@ -107,32 +78,6 @@ class _WatchedArchive(S3DeadLetterArchive):
             if self.on_read is not None:
                 self.on_read()
             yield message
-
-
-class ArchiveSource:
-    name = "archive"
-
-    def __init__(self, archive: DeadLetterArchive, queue: str) -> None:
-        self._archive = archive
-        self.ordered = is_fifo(queue)
-        self._messages = archive.messages(queue)
-        self._taken: dict[str, ArchivedMessage] = {}
-
-    def take(self, count: int) -> Sequence[Delivery]:
-        messages = list(islice(self._messages, count))
-        for message in messages:
-            self._taken[message.id] = replace(message, delivery=replace(message.delivery, body="", attributes={}))
-        return [message.delivery for message in messages]
-
-    def dated(self, message: DeadLetteredMessage) -> DeadLetteredMessage:
-        return replace(message, archived_at=self._taken[message.id].archived_at or None)
-
-    def keep(self) -> None:
-        """Do nothing, because archived messages have no visibility timeout to extend."""
-
-    def remove(self, taken: Sequence[Delivery]) -> set[str]:
-        messages = [self._taken[delivery.sqs_message_id] for delivery in taken]
-        return {message.id for message in self._archive.remove(messages)}
 
 
 type Visit = Callable[[Source, Sequence[DeadLetteredMessage]], object]
@@ -273,16 +218,6 @@ class DeadLetterQueue:
     def describe(self) -> Queue:
         return get_queue(self.sqs, self.url)
 
-    def count(self, source: Source, limit: int | None = None) -> int:
-        """Return about how many messages a source has, including those in flight. ``limit`` is for the archive."""
-        if source.name == ArchiveSource.name and self.archive is not None:
-            return self.archive.count(queue_name(self.url), limit)
-        return self.describe().total
-
-    def count_at_start(self, source: Source, limit: int | None = None) -> int:
-        """Return `count`, except that the queue's is from the moment when `sources` opened it."""
-        return source.backlog.count if isinstance(source, DeadLetterReader) else self.count(source, limit)
-
     @contextmanager
     def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:
         """Open the archive, if there is one, and then the queue, whose messages are newer.
@@ -291,7 +226,7 @@ class DeadLetterQueue:
         """
         archive = [] if self.archive is None else [ArchiveSource(self.archive, queue_name(self.url))]
         with self.reader(hidden, self._count_backlog()) as reader:
-            yield [*archive, reader]
+            yield [*archive, QueueSource(reader, self.describe)]
 
     @contextmanager
     def reader(self, hidden: set[str], backlog: Backlog | None = None) -> Iterator[DeadLetterReader]:
@@ -337,7 +272,7 @@ class DeadLetterQueue:
         with self.observer.reading() as show, self.sources(sample.hidden) as sources, ExitStack() as reading:
             self._estimate_totals(sample, sources, limit, may_stop_early=visit is not None)
             for source in sources:
-                sample.backlog = backlog_of(source)
+                sample.backlog = source.backlog
                 windows = self.ahead(source, _windows(source, (limit or sys.maxsize) - sample.received))
                 for window in reading.enter_context(closing(windows)):
                     older = [delivery for delivery in window if not sample.backlog.is_newer(delivery)]
@@ -354,7 +289,7 @@ class DeadLetterQueue:
                         return sample
                 if source.name == ArchiveSource.name and sample.received != limit:  # the archive was read to its end
                     sample.counted_all = True
-                sample.at_limit = is_at_limit(source)
+                sample.at_limit = source.at_limit
         sample.complete = limit is None or sample.received < limit
         return sample
 
@@ -373,7 +308,7 @@ class DeadLetterQueue:
     ) -> None:
         reads_all = limit is None and not may_stop_early
         count_up_to = None if reads_all else (limit or 0) + COUNTED_AHEAD
-        sample.totals |= {source.name: self.count_at_start(source, count_up_to) for source in sources}
+        sample.totals |= {source.name: source.count_at_start(count_up_to) for source in sources}
         sample.counted_all = count_up_to is None or sample.totals.get(ArchiveSource.name, 0) < count_up_to
 
     def _decode(self, source: Source, window: Sequence[Delivery]) -> Sequence[DeadLetteredMessage]:

@@ -1,4 +1,4 @@
-"""Previews and runs a redrive, for ``dlq redrive``, ``inbox rerun``, and the console alike.
+"""Previews and runs a redrive, for ``dlq redrive`` and the console alike.
 
 A `Plan` reads the dead letters, and lets `planner` decide whether each one is sent, stays, or is obsolete. Its
 `Plan.preview` ends there. Its `Plan.run` goes on to `sending`, which sends a copy and then deletes the original, while
@@ -8,7 +8,7 @@ A `Plan` reads the dead letters, and lets `planner` decide whether each one is s
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple, Self
 
@@ -40,12 +40,12 @@ class Preview:
         has_claims: Whether a selected message has its payload in S3, so that the consumer's role matters.
     """
 
-    sample: Sample
     steps: Sequence[Planned]
-    out_of_order: Sequence[str]
-    fifo_warnings: Sequence[str]
-    unmatched_ids: Sequence[str]
-    has_claims: bool
+    sample: Sample = field(default_factory=Sample)
+    out_of_order: Sequence[str] = ()
+    fifo_warnings: Sequence[str] = ()
+    unmatched_ids: Sequence[str] = ()
+    has_claims: bool = False
 
     def with_action(self, action: Action) -> list[Planned]:
         return [step for step in self.steps if step.action == action]

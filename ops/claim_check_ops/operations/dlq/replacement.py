@@ -59,9 +59,10 @@ from claim_check.spec.wire_format import (
     is_webhook_delivery,
 )
 from claim_check_ops.operations.dlq.planner import RedrivePlanner
-from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Observer, Sample, Source
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Observer, Sample
 from claim_check_ops.operations.dlq.selecting import messages_with_id, require_certain_tenant
 from claim_check_ops.operations.dlq.sending import SEND_RETRY
+from claim_check_ops.operations.dlq.sources import Source
 from claim_check_ops.operations.dlq.uploads import current_upload, dropped_original, progress_of
 from claim_check_ops.operations.dlq.wording import Caution, Obstacle, Order
 from claim_check_ops.operations.events.advice import committed_items, how_to_finish

@@ -11,14 +11,8 @@ from claim_check.errors import ErrorCode
 from claim_check.inbox import InboxReader, InboxRow, Status
 from claim_check.messages.delivery import is_fifo
 from claim_check_ops.operations.dlq.order import Place, can_lose_order, overtaking, unread_places
-from claim_check_ops.operations.dlq.queue import (
-    ArchiveSource,
-    DeadLetterQueue,
-    Source,
-    backlog_of,
-    is_at_limit,
-    without_body,
-)
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue, without_body
+from claim_check_ops.operations.dlq.sources import ArchiveSource, Source
 from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, Why, public_code
 from claim_check_ops.operations.events.attempts import Baseline, CrashWatch, has_failed_since
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
@@ -250,7 +244,7 @@ class Accounts:
         self._source = source
         self._not_deleted_earlier = set(self._report.not_deleted)
         self._left_earlier = self._left()
-        self._not_received = self._dlq.count_at_start(source)
+        self._not_received = source.count_at_start()
 
     def end_source(self) -> None:
         """Report the messages that the source didn't return.
@@ -258,11 +252,11 @@ class Accounts:
         SQS keeps counting deleted messages for up to a minute, so a message is unseen only if both the count before and
         the count after show it. Arrivals explain neither count, because SQS may not have counted them yet.
         """
-        backlog = backlog_of(self._source)
+        backlog = self._source.backlog
         missed = max(self._not_received, backlog.missed)
         left = max(0, self._left() - self._left_earlier - backlog.newer)
-        unexplained = self._dlq.count(self._source) - left
-        self._report.at_limit = is_at_limit(self._source)
+        unexplained = self._source.count() - left
+        self._report.at_limit = self._source.at_limit
         is_in_doubt = self._report.at_limit or (backlog.has_arrivals and backlog.may_conceal_one)
         self._report.unseen += max(int(is_in_doubt), min(missed, unexplained))
 
@@ -328,7 +322,7 @@ class Accounts:
         if not self._selection.matches(message, now=self._now):
             self._report.not_selected[message.kind] += 1
             return False
-        if backlog_of(self._source).is_newer(message.delivery) and not self._selection.ids:
+        if self._source.backlog.is_newer(message.delivery) and not self._selection.ids:
             self.note_stayed(message, Note(Why.ARRIVED_MEANWHILE))
             return False
         return True

@@ -10,12 +10,11 @@ per second, or find the source queue of a copy that the consumer sent.
 
 from collections import Counter
 from collections.abc import Callable, Container, Generator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
-from claim_check.dead_letters.messages import redriven_copy
-from claim_check.errors import ClaimCheckError, ErrorCode
+from claim_check.errors import ClaimCheckError, ErrorCode, LostLease
 from claim_check.inbox import Guard
 from claim_check.messages.delivery import OutgoingMessage, is_fifo
 from claim_check.publish.batching import Item
@@ -28,8 +27,9 @@ from claim_check_ops.operations.dlq.inbox_copies import save_skipped_message
 from claim_check_ops.operations.dlq.order import how_to_keep_order
 from claim_check_ops.operations.dlq.pace import Limit, Pace, calls
 from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
-from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.report import Accounts, Moved, Report
+from claim_check_ops.operations.dlq.sources import Source
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.attempts import Baseline
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
@@ -120,17 +120,18 @@ class Redrive:
         self._waiting_groups: set[str] = set()  # spans the archive and the queue, which is read after it
         self._refused_groups: set[str | None] = set()  # groups with a copy that SQS rejected
 
-    def run(self) -> Report:
-        """Run the redrive, and release all held messages. Errors are recorded in the report instead of raised."""
+    def run(self, sources: Sequence[Source] = ()) -> Report:
+        """Send the messages of ``sources``, which default to the dead-letter queue and its archive.
+
+        At the end, all held messages are released. Errors are recorded in the report instead of raised.
+        """
         report = self._report
         self._dlq.watch_fifo_archive(lambda: self._heartbeat(report))
         with ExitStack() as reading:
             try:
-                try:
-                    for source in reading.enter_context(self._dlq.sources(report.hidden)):
+                with suppress(_Finished):
+                    for source in sources or reading.enter_context(self._dlq.sources(report.hidden)):
                         self._drain(source)
-                except _Finished:
-                    pass
                 self._accounts.end_run()
                 self._settle()
             except Stopped as stopped:
@@ -304,27 +305,21 @@ class Redrive:
                 self._check_copies()
 
     def _copy_of(self, step: Planned) -> OutgoingMessage:
-        queue = _queue(step)
-        return redriven_copy(
-            step.message.delivery,
-            reason=step.message.reason,
-            run=self._report.run,
-            now=self._runtime.now(),
-            fifo=queue.fifo,
-            rerun=self._is_rerun(step.message),
-            skipped=self._is_first_completion(step.message),
-            max_bytes=queue.max_message_bytes,
-        )
+        return self._source.copy_of(step.message, _queue(step), run=self._report.run, now=self._runtime.now())
 
-    def _is_rerun(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - `Rerun` overrides this
-        return False
-
-    def _is_first_completion(self, message: DeadLetteredMessage) -> bool:
-        """Return whether the handler has never completed the event, although its row may say so."""
-        return message.row is not None and message.row.was_skipped
+    def _prepare(self, step: Planned) -> bool:
+        try:
+            self._source.prepare(step.message)
+        except LostLease:
+            self._stay(step.message, Note(Why.IN_PROGRESS))
+            return False
+        return True
 
     def _send(self, steps: Sequence[Planned]) -> list[Moved]:
         """Send one batch as soon as the rate allows, and delete each message whose copy SQS confirms."""
+        steps = [step for step in steps if self._prepare(step)]
+        if not steps:
+            return []
         self._wait_for_pace(steps)
         copies = [self._copy_of(step) for step in steps]
         results = send_all(self._dlq.queue, _queue(steps[0]).url, copies, retry=SEND_RETRY, runtime=self._runtime)

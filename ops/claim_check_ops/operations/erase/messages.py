@@ -8,7 +8,8 @@ from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.errors import UntrustedReference
 from claim_check.messages.delivery import Delivery, queue_name
 from claim_check.settings import ForeignMessages
-from claim_check_ops.operations.dlq.queue import WINDOW, DeadLetterQueue, Source, backlog_of, is_at_limit
+from claim_check_ops.operations.dlq.queue import WINDOW, DeadLetterQueue
+from claim_check_ops.operations.dlq.sources import Source
 from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.erase.report import ErasureReport, note_payload
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
@@ -35,8 +36,8 @@ def erase_messages(
     of_others = defaultdict[str, list[str]](list)
     with dlq.sources(set()) as sources:
         for source in reversed(sources):  # the archive is last, because DlqMonitor may be moving messages to it
-            unseen = dlq.count_at_start(source)
-            backlog = backlog_of(source)
+            unseen = source.count_at_start()
+            backlog = source.backlog
             keeps_arriving = False
             while window := source.take(WINDOW):
                 messages = _read(dlqs, window, source.name)
@@ -90,9 +91,9 @@ def _unreadable_lines(window: Sequence[Delivery], dlq: DeadLetterQueue) -> list[
 
 
 def _unsearched_lines(source: Source, dlq: DeadLetterQueue, unseen: int) -> Iterator[str]:
-    if unseen > 0 or is_at_limit(source):
+    if unseen > 0 or source.at_limit:
         missed = counted(max(1, unseen), "dead-lettered message")
-        why = why_unseen(at_limit=is_at_limit(source))
+        why = why_unseen(at_limit=source.at_limit)
         yield f"about {missed} of {dlq.settings.consumer} could not be searched: {why}"
 
 

@@ -14,22 +14,19 @@ These messages are simply sent. The gate decides whether to process them, as it 
 
 import hashlib
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
-from functools import cached_property
-from itertools import islice
-from typing import Final, cast
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import batched, islice
+from typing import Final
 
-from claim_check.errors import ErrorCode, LostLease
+from claim_check.dead_letters.messages import redriven_copy
+from claim_check.errors import ErrorCode
 from claim_check.inbox import InboxReader, InboxRow, Status
 from claim_check.messages.delivery import Delivery, OutgoingMessage, is_fifo
-from claim_check.settings import ConsumerSettings
 from claim_check_ops.operations.dlq.inbox_copies import kept_delivery
 from claim_check_ops.operations.dlq.planner import Planned, RedrivePlanner
-from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Source
-from claim_check_ops.operations.dlq.report import Moved
-from claim_check_ops.operations.dlq.sending import Redrive
+from claim_check_ops.operations.dlq.queue import WINDOW, DeadLetterQueue, Observer
+from claim_check_ops.operations.dlq.sources import Source
 from claim_check_ops.operations.dlq.wording import NEWER_UPLOAD, SHORT_LIVED, SIZE_DIFFERS, Why
 from claim_check_ops.operations.events.advice import how_to_finish, how_to_republish
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
@@ -37,7 +34,7 @@ from claim_check_ops.operations.events.lookup import END_OF_TIME, tenant_of
 from claim_check_ops.operations.events.payload_checks import PayloadCheck
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.notes import Note
-from claim_check_ops.shell.aws import get_queue
+from claim_check_ops.shell.aws import Queue, get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
 
@@ -120,63 +117,85 @@ class CompletedEvents:
         )
 
 
-class InboxSource:
+class KeptMessages(Source):
+    """The messages that inbox rows keep, as the source of a redrive. ``dlq`` has the consumer's clients and inbox."""
+
     name = "inbox"
 
-    def __init__(self, rows: Sequence[InboxRow], settings: ConsumerSettings) -> None:
-        self.ordered = is_fifo(settings.queue_url)
-        self._left = (kept_delivery(row, settings) for row in rows)
-
-    def take(self, count: int) -> Sequence[Delivery]:
-        return list(islice(self._left, count))
-
-    def keep(self) -> None:
-        """Do nothing, because rows have no visibility timeout to extend."""
-
-    def remove(self, taken: Sequence[Delivery]) -> set[str]:  # noqa: ARG002 - required by Source
-        """Delete nothing, because a rerun keeps its rows."""
-        return set()
-
-
-@dataclass(frozen=True, kw_only=True)
-class KeptMessages(DeadLetterQueue):
-    """Presents the copies in inbox rows as a dead-letter queue. For ``replaced``, see `former.MissingEvents`."""
-
-    rows: Sequence[InboxRow] = ()
-    is_former: bool = False
-    replaced: Mapping[str, InboxRow] = field(default_factory=dict)
-
-    @cached_property
-    def _rows_by_sqs_id(self) -> dict[str, InboxRow]:
-        return {
-            copy.delivery.sqs_message_id if (copy := row.kept_message.copy) else row.sqs_message_id: row
-            for row in self.rows
+    def __init__(self, dlq: DeadLetterQueue, rows: Sequence[InboxRow] = ()) -> None:
+        super().__init__(ordered=is_fifo(dlq.settings.queue_url))
+        self.dlq = dlq
+        self.rows = rows
+        self._left = (kept_delivery(row, dlq.settings) for row in rows)
+        self._rows_by_sqs_id = {
+            copy.delivery.sqs_message_id if (copy := row.kept_message.copy) else row.sqs_message_id: row for row in rows
         }
 
     def row_with(self, message: DeadLetteredMessage) -> InboxRow:
         """Return the row that kept a message. After a restore, it isn't ``message.row``, which is the live one."""
         return self._rows_by_sqs_id[message.id]
 
-    def warn_of(self, heading: str, events: Sequence[tuple[InboxRow, str]]) -> list[dict[str, str | None]]:
-        if events:
-            self.observer.warn(f"{counted(len(events), 'event')} {heading}")
-        for row, reason in events:
-            self.observer.warn(f"{row.message_id or row.key} of tenant {tenant_of(row)}: {reason}")
-        return [{"messageId": row.message_id, "tenantId": tenant_of(row), "reason": reason} for row, reason in events]
+    def messages(self) -> list[DeadLetteredMessage]:
+        """Decode all messages for a preview, without taking them."""
+        batches = batched((kept_delivery(row, self.dlq.settings) for row in self.rows), WINDOW)
+        decoded = (message for batch in batches for message in self.dlq.inspector.read(batch, source=self.name))
+        return [message for message in decoded if message.origin != "other"]
 
-    def count(self, source: Source, limit: int | None = None) -> int:  # noqa: ARG002 - overrides a method
+    def take(self, count: int) -> Sequence[Delivery]:
+        return list(islice(self._left, count))
+
+    def remove(self, _taken: Sequence[Delivery]) -> set[str]:
+        """Delete nothing, because a rerun keeps its rows."""
+        return set()
+
+    def count(self, _limit: int | None = None) -> int:
         """Return 0, because a rerun reads every row in its list, and so has no unseen messages."""
         return 0
 
-    @contextmanager
-    def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:  # noqa: ARG002 - overrides a method
-        yield [InboxSource(self.rows, self.settings)]
+    def prepare(self, message: DeadLetteredMessage) -> None:
+        """Reopen a completed event's row. A dead letter's isn't completed, and a rejected message has none."""
+        kept = self.row_with(message)
+        if message.row is not None and not kept.is_rejection and not kept.is_dead_letter:
+            self.dlq.inbox_changes.rerun(message.row)
+
+    def copy_of(self, message: DeadLetteredMessage, to: Queue, *, run: str, now: float) -> OutgoingMessage:
+        """Build the message to send. For a FIFO queue, make its deduplication ID unique to this run.
+
+        Every rerun of an event sends the same message, so SQS could otherwise discard a later rerun as a duplicate. If
+        a killed command is repeated, the queue may get the message twice, and the inbox ignores the second delivery.
+        """
+        copy = redriven_copy(
+            message.delivery,
+            reason=message.reason,
+            run=run,
+            now=now,
+            fifo=to.fifo,
+            rerun=self.row_with(message).kept_message.copy is None,  # a full copy is sent as it was received
+            skipped=self._is_first_completion(message),
+            max_bytes=to.max_message_bytes,
+        )
+        if copy.deduplication_id is None:
+            return copy
+        return replace(copy, deduplication_id=hashlib.sha256(f"{copy.deduplication_id}#{run}".encode()).hexdigest())
+
+    def _is_first_completion(self, message: DeadLetteredMessage) -> bool:
+        """Return whether the handler has never completed the event, although its row may say so."""
+        return message.row is not None and message.row.was_skipped
+
+
+def warn_of(observer: Observer, heading: str, events: Sequence[tuple[InboxRow, str]]) -> list[dict[str, str | None]]:
+    """Name events with a reason for each, and return their JSON."""
+    if events:
+        observer.warn(f"{counted(len(events), 'event')} {heading}")
+    for row, reason in events:
+        observer.warn(f"{row.message_id or row.key} of tenant {tenant_of(row)}: {reason}")
+    return [{"messageId": row.message_id, "tenantId": tenant_of(row), "reason": reason} for row, reason in events]
 
 
 class RerunPlanner(RedrivePlanner):
     def __init__(self, events: KeptMessages) -> None:
-        super().__init__(events, named_ids=[row.sqs_message_id for row in events.rows])
-        self._named = get_queue(events.sqs, events.settings.queue_url)
+        super().__init__(events.dlq, named_ids=[row.sqs_message_id for row in events.rows])
+        self._named = get_queue(events.dlq.sqs, events.dlq.settings.queue_url)
         self._events = events
 
     def may_have_lost_row(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
@@ -236,44 +255,3 @@ class RerunPlanner(RedrivePlanner):
         if message.row is not None and message.row.is_completed:
             return Planned(message, "stay", None, Note(Why.COMPLETED))
         return self._decide_as_redrive(message, payload)
-
-
-class Rerun(Redrive):
-    """A redrive that reopens each event's row before it sends the message."""
-
-    @property
-    def _events(self) -> KeptMessages:
-        return cast("KeptMessages", self._dlq)
-
-    def _is_rerun(self, message: DeadLetteredMessage) -> bool:
-        """Mark only a message that was rebuilt from its shortened form. A full copy is sent as it was received."""
-        return self._events.row_with(message).kept_message.copy is None
-
-    def _copy_of(self, step: Planned) -> OutgoingMessage:
-        """Build the message to send. For a FIFO queue, make its deduplication ID unique to this run.
-
-        Every rerun of an event sends the same message, so SQS could otherwise discard a later rerun as a duplicate. If
-        a killed command is repeated, the queue may get the message twice, and the inbox ignores the second delivery.
-        """
-        copy = super()._copy_of(step)
-        if copy.deduplication_id is None:
-            return copy
-        unique = hashlib.sha256(f"{copy.deduplication_id}#{self._report.run}".encode()).hexdigest()
-        return replace(copy, deduplication_id=unique)
-
-    def _send(self, steps: Sequence[Planned]) -> list[Moved]:
-        ready = []
-        for step in steps:
-            try:
-                self._prepare_row(step.message)
-            except LostLease:
-                self._stay(step.message, Note(Why.IN_PROGRESS))
-            else:
-                ready.append(step)
-        return super()._send(ready) if ready else []
-
-    def _prepare_row(self, message: DeadLetteredMessage) -> None:
-        """Reopen a completed event's row. A dead letter's isn't completed, and a rejected message has none."""
-        kept = self._events.row_with(message)
-        if message.row is not None and not kept.is_rejection and not kept.is_dead_letter:
-            self._dlq.inbox_changes.rerun(message.row)

@@ -14,6 +14,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import KIB
 from claim_check_ops.operations.dlq.inbox_copies import kept_delivery, why_no_copy
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.events.advice import how_to_republish, next_step
 from claim_check_ops.operations.events.lookup import find
 from claim_check_ops.operations.events.row_views import row_document
@@ -152,16 +153,16 @@ def deadlines_of(row: InboxRow, settings: ConsumerSettings, *, now: float) -> De
     if row.is_rejection and code in {ErrorCode.CONFLICT, ErrorCode.STALE}:
         return Deadlines(copy=copy, no_rerun=f"the consumer rejects it as {code}")
     with suppress(ClaimCheckError):  # skipping needs neither SQS nor S3, and must work without them
-        events = KeptMessages.of(settings, url=settings.dlq_url or settings.queue_url)
-        (message,) = events.inspector.read([delivery], source="inbox")
-        (payload,) = events.inspector.check_payloads([message])
+        dlq = DeadLetterQueue.of(settings, url=settings.dlq_url or settings.queue_url)
+        (message,) = dlq.inspector.read([delivery], source="inbox")
+        (payload,) = dlq.inspector.check_payloads([message])
         if payload.state in {"missing", "size differs", "hash differs"}:
             return Deadlines(copy=copy, no_rerun=_LOST)
         if in_s3:
             ttl = settings.inbox_ttl_seconds
             copy = min(filter(None, (copy, payload.gone_at(ttl), message.expires_at(ttl))))
         if payload.state in {"readable", "archived"}:
-            rerun = RerunPlanner(events).last_chance(message, payload)
+            rerun = RerunPlanner(KeptMessages(dlq)).last_chance(message, payload)
             if rerun is not None and rerun < now:
                 return Deadlines(copy=copy, no_rerun=f"its deadline was {iso(rerun)}")
             return Deadlines(copy=copy, rerun=rerun)

@@ -17,7 +17,8 @@ from claim_check.messages.payload_kinds import Claim
 from claim_check.testing import InMemoryOutbox
 from claim_check.testing.clock import START
 from claim_check.testing.results import OUTBOX_TABLE
-from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
+from claim_check_ops.operations.inbox.rerun import CompletedEvents
 from claim_check_ops.operations.inbox.restore.recovery import sameness
 from claim_check_ops.shell.text import iso
 from tests.support.cli import run_cli
@@ -47,15 +48,15 @@ class Command:
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *, fifo: bool = False) -> None:
         """Put the fakes in the place of AWS."""
         self.world = DlqWorld(fifo=fifo)
-        monkeypatch.setattr(KeptMessages, "of", self._events)
+        monkeypatch.setattr(DeadLetterQueue, "of", self._dlq)
 
     def inbox(self) -> Inbox:
         inbox = Inbox(self.world.table.rows, self.world.faults)
         inbox.world = self.world
         return inbox
 
-    def _events(self, _settings: object, *, url: str) -> KeptMessages:
-        return KeptMessages(**{**vars(self.world.dlq()), "inbox": self.inbox(), "url": url})
+    def _dlq(self, _settings: object, *, url: str) -> DeadLetterQueue:
+        return replace(self.world.dlq(), inbox=self.inbox(), url=url)
 
     def complete(self, *sent: Sent) -> None:
         """Let a handler with a defect complete what was sent; then a corrected one is deployed."""

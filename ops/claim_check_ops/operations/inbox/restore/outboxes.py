@@ -26,7 +26,7 @@ from claim_check_ops.discovery.inventory import (
     unreadable,
     why_unreadable,
 )
-from claim_check_ops.operations.inbox.rerun import KeptMessages
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.inbox.restore.former import ID_REUSED, MissingEvents, changed_rows, was_processed
 
 _RENAMED: Final = "the outbox sends its content under the new ID {}. If that's another event, name this one with --id"
@@ -143,18 +143,18 @@ class OutboxComparison(NamedTuple):
 
 
 def compare_with_outboxes(
-    missing: MissingEvents, events: KeptMessages, *, is_named: bool, on_progress: Callable[[str], object]
+    missing: MissingEvents, dlq: DeadLetterQueue, *, is_named: bool, on_progress: Callable[[str], object]
 ) -> OutboxComparison:
     if not (missing.rows or missing.left_out or missing.other_records):
         return OutboxComparison(missing)
-    fifo = is_fifo(events.settings.queue_url)
+    fifo = is_fifo(dlq.settings.queue_url)
     sought = [*missing.rows, *_unprocessed(missing)]
     unstaged = UnstagedEvents({}, set(), set())
     unsent: dict[str, OutboxRow] = {}
     try:
-        routes = routes_to(events.settings)
+        routes = routes_to(dlq.settings)
         unstaged = _find_unstaged(sought, missing.undone, routes, fifo=fifo, is_named=is_named, on_progress=on_progress)
-        unsent = _still_to_send(routes, events, missing, set(unstaged.renamed.values()))
+        unsent = _still_to_send(routes, dlq, missing, set(unstaged.renamed.values()))
         _reject_unreadable_relays()  # last, so that named events are still compared with the other outboxes
     except (DeploymentNotFound, ReadRefused, Unavailable) as error:
         if not is_named:  # A named event is sent even if an outbox has staged its content again.
@@ -205,17 +205,17 @@ def _restaged_differently(unstaged: UnstagedEvents) -> dict[str, str]:
 
 
 def _still_to_send(
-    routes: Collection[Route], events: KeptMessages, missing: MissingEvents, new_ids: Collection[str]
+    routes: Collection[Route], dlq: DeadLetterQueue, missing: MissingEvents, new_ids: Collection[str]
 ) -> dict[str, OutboxRow]:
     """Return the unsent rows by inbox key. Of the many that may not be due yet, keep only the missing events' rows."""
     keys = {row.key for row in (*missing.rows, *missing.other_records)}
     unsent = {
         key: row
         for route in routes
-        for key, row in route.unsent_rows(events.settings.consumer, events.runtime.now())
+        for key, row in route.unsent_rows(dlq.settings.consumer, dlq.runtime.now())
         if row.state != "SCHEDULED" or key in keys or row.message_id in new_ids
     }
-    received = events.inbox.rows([*unsent]) if unsent else {}
+    received = dlq.inbox.rows([*unsent]) if unsent else {}
     return {key: row for key, row in unsent.items() if key not in received or not received[key].is_completed}
 
 

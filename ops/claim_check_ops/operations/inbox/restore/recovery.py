@@ -3,7 +3,7 @@
 The messages come from the former inbox. An event that the live inbox has completed isn't resent.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -17,12 +17,13 @@ from claim_check.publish.parallel import ParallelCalls
 from claim_check.spec.tables import is_database_url
 from claim_check_ops.operations.dlq import uploads
 from claim_check_ops.operations.dlq.planner import Planned
+from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.advice import how_to_finish
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.inspector import PARALLEL
 from claim_check_ops.operations.events.payload_checks import PayloadCheck
-from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.operations.inbox.rerun import CompletedEvents, KeptMessages, RerunPlanner, warn_of
 from claim_check_ops.operations.inbox.restore.former import InboxComparison, MissingEvents
 from claim_check_ops.operations.inbox.restore.outboxes import (
     OutboxComparison,
@@ -74,86 +75,108 @@ _NOT_IN_OUTBOX: Final = (
 Sameness = Literal["same", "different", "unknown"]
 
 
-def find_missing(former: str, wanted: CompletedEvents, events: KeptMessages) -> MissingEvents:
+def find_missing(former: str, wanted: CompletedEvents, dlq: DeadLetterQueue) -> MissingEvents:
     """Compare the former inbox with the live one, and with the outboxes that send to its consumer."""
     if not former:
         raise InvalidSetting("--from: is empty. Fix: pass the former inbox's table name or database URL")
-    relation = sameness(former, events.settings.inbox_table)
+    relation = sameness(former, dlq.settings.inbox_table)
     if relation == "same":
         raise InvalidSetting(_IS_LIVE + (_TWO_TUNNELS if is_database_url(former) else ""))
-    with events.observer.reading() as show:
-        comparison = InboxComparison(events.settings, wanted, now=events.runtime.now(), on_progress=show)
-        missing = comparison.missing(inbox_stores.inbox_table(former), events.inbox)
+    with dlq.observer.reading() as show:
+        comparison = InboxComparison(dlq.settings, wanted, now=dlq.runtime.now(), on_progress=show)
+        missing = comparison.missing(inbox_stores.inbox_table(former), dlq.inbox)
         if relation == "unknown" and not (missing.undone or missing.rows or missing.left_out):
             raise InvalidSetting(_MAY_BE_LIVE)
-        outboxes = compare_with_outboxes(missing, events, is_named=bool(wanted.selection.ids), on_progress=show)
-        _warn_of_outboxes(outboxes, events)
-        return replace(outboxes.missing, overtaken=comparison.overtaken(outboxes.missing, events.inbox))
+        outboxes = compare_with_outboxes(missing, dlq, is_named=bool(wanted.selection.ids), on_progress=show)
+        _warn_of_outboxes(outboxes, dlq)
+        return replace(outboxes.missing, overtaken=comparison.overtaken(outboxes.missing, dlq.inbox))
 
 
-def _warn_of_outboxes(outboxes: OutboxComparison, events: KeptMessages) -> None:
+def _warn_of_outboxes(outboxes: OutboxComparison, dlq: DeadLetterQueue) -> None:
     if outboxes.read_error is not None:
-        events.observer.warn(
+        dlq.observer.warn(
             f"Warning: An event that an outbox has staged again may be applied twice. {outboxes.read_error}"
         )
     if outboxes.failed_count:
         failed = counted(outboxes.failed_count, "message")
         retry = suggest("outbox retry --all", selector="")
-        events.observer.warn(f"Warning: The outbox has given up on {failed} for this consumer. Fix: run `{retry}`")
-    if has_delayed_events(events.settings):
-        events.observer.warn(_DELAYED_EVENTS.format(suggest("outbox list", state="SCHEDULED", selector="")))
+        dlq.observer.warn(f"Warning: The outbox has given up on {failed} for this consumer. Fix: run `{retry}`")
+    if has_delayed_events(dlq.settings):
+        dlq.observer.warn(_DELAYED_EVENTS.format(suggest("outbox list", state="SCHEDULED", selector="")))
 
 
-def warn_of_risks(missing: MissingEvents, events: KeptMessages, *, stages_events: bool) -> bool:
+def warn_of_risks(missing: MissingEvents, dlq: DeadLetterQueue, *, stages_events: bool) -> bool:
     """Say what can go wrong if the missing events are sent. Return whether particular events are at risk."""
     if not missing.undone:
-        events.observer.warn(_NOTHING_UNDONE)
+        dlq.observer.warn(_NOTHING_UNDONE)
     if missing.rows or any(row.kept_message.is_readable for row in missing.records):
-        events.observer.warn(_ERASED_SINCE)
+        dlq.observer.warn(_ERASED_SINCE)
     if missing.rows and stages_events:
-        events.observer.warn(_STAGES_EVENTS)
-    events.warn_of(_NOT_IN_OUTBOX, [(row, f"{row.event_type} has no outbox row") for row in missing.unstaged])
+        dlq.observer.warn(_STAGES_EVENTS)
+    warn_of(dlq.observer, _NOT_IN_OUTBOX, [(row, f"{row.event_type} has no outbox row") for row in missing.unstaged])
     for row, newer in missing.overtaken:
-        events.observer.warn(
+        dlq.observer.warn(
             f"Warning: The FIFO group {row.group_id} loses its order: {row.message_id} runs after {newer.message_id}, "
             "which is newer and already completed. Fix: check the group's data afterward, or leave its events out by "
             "selecting the others with --tenant or --id."
         )
-    _warn_of_excluded(missing, events)
+    _warn_of_excluded(missing, dlq)
     return bool(missing.unstaged or missing.overtaken)
 
 
-def _warn_of_excluded(missing: MissingEvents, events: KeptMessages) -> None:
+def _warn_of_excluded(missing: MissingEvents, dlq: DeadLetterQueue) -> None:
     """Name each FIFO group in which the filters pass over an earlier event. That's safe if it's never sent."""
     for group_id, last in {row.group_id: row for row in missing.rows}.items():
         earlier = missing.first_excluded.get(group_id)
         if earlier is not None and earlier.updated_at < last.updated_at:
-            events.observer.warn(
+            dlq.observer.warn(
                 f"Warning: In the FIFO group {group_id}, {last.message_id} would run before {earlier.message_id}, "
                 "which is older and isn't selected. Fix: select that event too, unless it's never to be processed."
             )
 
 
-def restore_records(records: Sequence[InboxRow], events: KeptMessages, *, dry_run: bool) -> bool:
+def restore_records(records: Sequence[InboxRow], dlq: DeadLetterQueue, *, dry_run: bool) -> bool:
     """Copy the records of erased, skipped, and deleted events to the live inbox. Return whether none was too late."""
     if not records:
         return True
     kinds = "of erased, skipped, or deleted events"
     if dry_run:
-        events.observer.warn(f"With --go, {counted(len(records), 'record')} {kinds} will be copied to the live inbox.")
+        dlq.observer.warn(f"With --go, {counted(len(records), 'record')} {kinds} will be copied to the live inbox.")
         return True
-    too_late = _copy_records(records, events.inbox)
-    events.observer.warn(f"Copied {counted(len(records) - len(too_late), 'record')} {kinds} to the live inbox.")
+    too_late = _copy_records(records, dlq.inbox)
+    dlq.observer.warn(f"Copied {counted(len(records) - len(too_late), 'record')} {kinds} to the live inbox.")
     reason = f"it has just arrived again, and may have been processed. Fix: check it with `{suggest('find')}`"
-    events.warn_of("could not be recorded:", [(row, reason) for row in too_late])
+    warn_of(dlq.observer, "could not be recorded:", [(row, reason) for row in too_late])
     return not too_late
 
 
+class FormerMessages(KeptMessages):
+    """The messages that the former inbox keeps. For ``replaced``, see `MissingEvents`."""
+
+    def __init__(self, dlq: DeadLetterQueue, rows: Sequence[InboxRow], replaced: Mapping[str, InboxRow]) -> None:
+        super().__init__(dlq, rows)
+        self._replaced = replaced
+
+    def needs_replacement(self, message: DeadLetteredMessage) -> bool:
+        return message.row is not None and message.is_conflict and message.row == self._replaced.get(message.row.key)
+
+    def prepare(self, message: DeadLetteredMessage) -> None:
+        """Repeat a ``dlq replace`` that the restore has undone, or the new payload would be rejected as a conflict."""
+        if message.row is not None and message.envelope is not None and self.needs_replacement(message):
+            self.dlq.inbox_changes.record_replaced(message.row)
+            self.dlq.inbox_changes.replace_payload(message.row, message.envelope, exists=True)
+
+    def _is_first_completion(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
+        return True
+
+
 class RecoveryPlanner(RerunPlanner):
+    _events: FormerMessages
+
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.row is not None and message.row.is_completed:
             return Planned(message, "stay", None, Note(Why.COMPLETED))
-        if _needs_replacement(self._events, message):
+        if self._events.needs_replacement(message):
             return self._decide_without_row(message, payload)
         return self._decide_as_redrive(message, payload)
 
@@ -166,28 +189,17 @@ class RecoveryPlanner(RerunPlanner):
     def _would_be_dropped(self, message: DeadLetteredMessage) -> bool:
         """Return whether the consumer would take a file's message for the late notification of an earlier upload."""
         claim = message.claim
-        if not isinstance(claim, PinnedClaim) or not uploads.is_by_name(self._events.settings, message):
+        if not isinstance(claim, PinnedClaim) or not uploads.is_by_name(self._dlq.settings, message):
             return False
-        if message.row is not None and (not message.is_conflict or _needs_replacement(self._events, message)):
+        if message.row is not None and (not message.is_conflict or self._events.needs_replacement(message)):
             return False
         with suppress(AccessDenied):  # the consumer may have access, and otherwise the event is reported as unfinished
-            current = uploads.current_upload(self._events, claim)
+            current = uploads.current_upload(self._dlq, claim)
             return current is not None and current.claim.etag != claim.etag
         return False
 
     def _remedy(self, message: DeadLetteredMessage) -> str:
         return how_to_finish(self._events.row_with(message))
-
-
-class Recovery(Rerun):
-    def _is_first_completion(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
-        return True
-
-    def _prepare_row(self, message: DeadLetteredMessage) -> None:
-        """Repeat a ``dlq replace`` that the restore has undone, or the new payload would be rejected as a conflict."""
-        if message.row is not None and message.envelope is not None and _needs_replacement(self._events, message):
-            self._events.inbox_changes.record_replaced(message.row)
-            self._events.inbox_changes.replace_payload(message.row, message.envelope, exists=True)
 
 
 def _copy_records(records: Sequence[InboxRow], live: InboxStore) -> list[InboxRow]:
@@ -199,10 +211,6 @@ def _copy_records(records: Sequence[InboxRow], live: InboxStore) -> list[InboxRo
         for record, refused in zip(records, replies, strict=True)
         if refused is not None and (refused.row is None or refused.row.token != record.token)
     ]
-
-
-def _needs_replacement(events: KeptMessages, message: DeadLetteredMessage) -> bool:
-    return message.row is not None and message.is_conflict and message.row == events.replaced.get(message.row.key)
 
 
 def sameness(former: str, live: str) -> Sameness:

@@ -141,5 +141,5 @@ def test_memory_does_not_grow_with_the_bodies(line, code, tmp_path, monkeypatch)
 def test_a_list_is_complete_even_if_sqs_still_counts_deleted_messages(tmp_path, monkeypatch):
     world = DlqWorld()
     world.dead(3)
-    monkeypatch.setattr("claim_check_ops.operations.dlq.queue.DeadLetterQueue.count", lambda *_: 5)
+    monkeypatch.setattr("claim_check_ops.operations.dlq.sources.QueueSource.count_at_start", lambda *_: 5)
     assert Command(world, tmp_path, monkeypatch).run("list", "--all", "--json")["complete"]

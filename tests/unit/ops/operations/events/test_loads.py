@@ -108,8 +108,8 @@ def plan_of_skipped_file(world, afterward):
     ((key, row),) = world.table.rows.items()
     world.inbox().skip(row, note="")
     afterward()
-    events = KeptMessages(**vars(world.dlq()), rows=[world.table.rows[key]])
-    (step,) = RerunPlanner(events).plan(events.sample().messages)
+    events = KeptMessages(world.dlq(), [world.table.rows[key]])
+    (step,) = RerunPlanner(events).plan(events.messages())
     return step
 
 
