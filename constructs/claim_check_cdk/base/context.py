@@ -5,7 +5,7 @@ from weakref import WeakSet
 
 from constructs import IConstruct
 
-from claim_check_cdk.base.validation import Mistakes
+from claim_check_cdk.base.validation import InvalidSettingsError, Mistake
 
 _COMPATIBILITY: Final = "claim-check:compatibility"
 
@@ -19,7 +19,5 @@ def refuse_compatibility_key(scope: IConstruct) -> None:
     if release := scope.node.try_get_context(_COMPATIBILITY):
         limit = "isn't supported, and removing only this key can delete stored data"
         fix = 'take all the steps under "Start from 0.1" in docs/deploy/upgrade.md, in one deployment'
-        mistakes = Mistakes("The context")
-        mistakes.add(_COMPATIBILITY, repr(release), limit, fix)
-        mistakes.raise_all()
+        raise InvalidSettingsError("The context", [Mistake(_COMPATIBILITY, repr(release), limit, fix)])
     _checked_scopes.add(scope)

@@ -13,7 +13,7 @@ from constructs import Construct
 from claim_check.spec.object_keys import TENANT_PLACEHOLDER
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.shared import shared_facts
-from claim_check_cdk.base.tokens import is_token
+from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.buckets.bucket_policies import grant_objects
 from claim_check_cdk.buckets.buckets import make_bucket
@@ -125,49 +125,40 @@ def check_foreign(
         return
     for argument, name in (("tenant_id", foreign.tenant_id), ("event_type", foreign.event_type)):
         if name is not None:
-            mistakes.require_name(
-                f"foreign.{argument}", name, "pass the value to use for messages that don't specify one"
-            )
-    mistakes.require(
-        foreign.event_version >= 1, "foreign.event_version", foreign.event_version, "must be 1 or more", "leave it out"
-    )
-    mistakes.require(foreign.id_field != "", "foreign.id_field", "", "must name a field", 'pass a name such as "id"')
-    if event_types is not None and foreign.event_type is not None and not is_token(foreign.event_type):
-        mistakes.require(
-            foreign.event_version in event_types.get(foreign.event_type, ()),
-            "foreign.event_type",
-            f"{foreign.event_type}:{foreign.event_version}",
-            "must be listed in event_types, or every such message is dead-lettered",
-            "add it to event_types",
-        )
-    mistakes.require(
-        tenants is None or foreign.tenant_id is None or is_token(foreign.tenant_id) or foreign.tenant_id in tenants,
-        "foreign.tenant_id",
-        foreign.tenant_id,
-        "must be listed in tenants, or every such message is dead-lettered",
-        "add it to tenants",
-    )
+            fix = "pass the value to use for messages that don't specify one"
+            mistakes.require_name(f"foreign.{argument}", name, fix)
+    if foreign.event_version < 1:
+        mistakes.add("foreign.event_version", foreign.event_version, "must be 1 or more", "leave it out")
+    if foreign.id_field == "":
+        mistakes.add("foreign.id_field", "", "must name a field", 'pass a name such as "id"')
+    event_type = known(foreign.event_type)
+    version = foreign.event_version
+    if event_types is not None and event_type is not None and version not in event_types.get(event_type, ()):
+        limit = "must be listed in event_types, or every such message is dead-lettered"
+        mistakes.add("foreign.event_type", f"{event_type}:{version}", limit, "add it to event_types")
+    tenant_id = known(foreign.tenant_id)
+    if tenants is not None and tenant_id is not None and tenant_id not in tenants:
+        limit = "must be listed in tenants, or every such message is dead-lettered"
+        mistakes.add("foreign.tenant_id", tenant_id, limit, "add it to tenants")
     _check_buckets(mistakes, foreign)
 
 
 def _check_buckets(mistakes: Mistakes, foreign: ForeignMessages) -> None:
     check_prefix(mistakes, "foreign.prefix", foreign.prefix)
-    mistakes.require(
-        not foreign.prefix or any(map(_is_plain, foreign.buckets)),
-        "foreign.prefix",
-        repr(foreign.prefix),
-        "has no effect unless foreign.buckets contains an s3.IBucket",
-        "add the producer's bucket, or pass the prefix to the ExtendedClientBucket",
-    )
-    mistakes.require(
-        foreign.tenant_id is not None or foreign.any_tenant or foreign.keys_name_tenants,
-        "foreign.tenant_id",
-        None,
-        "the pipeline must know which tenant owns the payloads in foreign.buckets, so that no message can read "
-        "another tenant's data",
-        f"pass tenant_id if there is one tenant, put {TENANT_PLACEHOLDER}/ in the prefix if the keys contain the "
-        "tenant, or else set any_tenant=True",
-    )
+    if foreign.prefix and not any(map(_is_plain, foreign.buckets)):
+        limit = "has no effect unless foreign.buckets contains an s3.IBucket"
+        fix = "add the producer's bucket, or pass the prefix to the ExtendedClientBucket"
+        mistakes.add("foreign.prefix", repr(foreign.prefix), limit, fix)
+    if foreign.tenant_id is None and not foreign.any_tenant and not foreign.keys_name_tenants:
+        limit = (
+            "the pipeline must know which tenant owns the payloads in foreign.buckets, so that no message can read "
+            "another tenant's data"
+        )
+        fix = (
+            f"pass tenant_id if there is one tenant, put {TENANT_PLACEHOLDER}/ in the prefix if the keys contain the "
+            "tenant, or else set any_tenant=True"
+        )
+        mistakes.add("foreign.tenant_id", None, limit, fix)
 
 
 @checks_arguments()
@@ -224,13 +215,10 @@ class ExtendedClientBucket(RetainedForQueues):
         """
         super().__init__(scope, construct_id, argument="expiration", given=expiration)
         mistakes = Mistakes(describe(self))
-        mistakes.require(
-            bucket is None or expiration is not None,
-            "expiration",
-            expiration,
-            "is required for an existing bucket, because this construct doesn't know its lifecycle rules",
-            "pass expiration=Duration.days(...) to match that bucket's lifecycle rule",
-        )
+        if bucket is not None and expiration is None:
+            limit = "is required for an existing bucket, because this construct doesn't know its lifecycle rules"
+            fix = "pass expiration=Duration.days(...) to match that bucket's lifecycle rule"
+            mistakes.add("expiration", expiration, limit, fix)
         check_prefix(mistakes, "prefix", prefix)
         mistakes.raise_all()
         self.prefix = prefix

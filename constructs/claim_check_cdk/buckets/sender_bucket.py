@@ -56,13 +56,10 @@ class SenderBucket(RetainedForQueues):
 
 
 def check_prefix(mistakes: Mistakes, argument: str, prefix: str) -> None:
-    mistakes.require(
-        is_foreign_prefix(prefix) and "," not in prefix,
-        argument,
-        repr(prefix),
-        f"must not contain wildcards or commas, and must have a slash after {TENANT_PLACEHOLDER}",
-        f"pass a literal prefix, such as exports/ or exports/{TENANT_PLACEHOLDER}/",
-    )
+    if not is_foreign_prefix(prefix) or "," in prefix:
+        limit = f"must not contain wildcards or commas, and must have a slash after {TENANT_PLACEHOLDER}"
+        fix = f"pass a literal prefix, such as exports/ or exports/{TENANT_PLACEHOLDER}/"
+        mistakes.add(argument, repr(prefix), limit, fix)
 
 
 def common_prefix(prefix: str) -> str:

@@ -169,8 +169,9 @@ class FargateWorker:
             "timeout": self._props.get("timeout"),
         }
         for argument, value in computed_from.items():
-            limit = "must be known at synthesis, because the worker's settings are computed from it"
-            mistakes.require(not is_token(value), argument, "a token", limit, "pass a fixed value")
+            if is_token(value):
+                limit = "must be known at synthesis, because the worker's settings are computed from it"
+                mistakes.add(argument, "a token", limit, "pass a fixed value")
 
     def _check_arguments(self, mistakes: Mistakes) -> None:
         check_handler_name(mistakes, self._handler)

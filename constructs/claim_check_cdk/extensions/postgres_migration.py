@@ -12,7 +12,7 @@ from constructs import Construct, IConstruct
 
 from claim_check.settings import MigrationSettings
 from claim_check_cdk.base.arguments import checks_arguments
-from claim_check_cdk.base.validation import Mistakes, describe
+from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, describe
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.functions.function_options import FunctionProps
 from claim_check_cdk.functions.own_options import passes_on_function_options
@@ -73,12 +73,12 @@ class PostgresMigration(Construct):
         """
         super().__init__(scope, construct_id)
         owner = owner or store
-        mistakes = Mistakes(describe(self))
         if None not in {store.database_name, owner.database_name} and store.database_name != owner.database_name:
             limit = f"must be the same database as store, {store.database_name}"
             fix = "give owner the same database_name as store"
-            mistakes.add("owner", f"database {owner.database_name}", limit, fix)
-        mistakes.raise_all()
+            mistake = Mistake("owner", f"database {owner.database_name}", limit, fix)
+            raise InvalidSettingsError(describe(self), [mistake])
+
         runner = ClaimCheckFunction(
             self,
             "Function",

@@ -232,14 +232,13 @@ class WebhookPipeline(Record):
 
 def _check_delays(mistakes: Mistakes, delays: Sequence[int]) -> None:
     longest = sum(max(delay, WEBHOOK_RETRY_AFTER_SECONDS) for delay in delays)
-    mistakes.require(
-        0 < longest <= _MAX_DELAYS,
-        "retry_delays",
-        f"{len(delays)} delays, up to {format_seconds(longest)} in total",
-        f"must have at least one delay and total at most {format_seconds(_MAX_DELAYS)}, where each delay counts as at "
-        "least 30 min",
-        "leave it out to use the default of 51 attempts in 38 minutes",
-    )
+    if not 0 < longest <= _MAX_DELAYS:
+        limit = (
+            f"must have at least one delay and total at most {format_seconds(_MAX_DELAYS)}, where each delay counts as "
+            "at least 30 min"
+        )
+        fix = "leave it out to use the default of 51 attempts in 38 minutes"
+        mistakes.add("retry_delays", f"{len(delays)} delays, up to {format_seconds(longest)} in total", limit, fix)
 
 
 def _split(delay: int) -> list[int]:

@@ -103,13 +103,12 @@ def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[st
         )
         return
     for name in environment:
-        mistakes.require(
-            not name.startswith(SETTING_PREFIX) or name.startswith(OutboxSettings.prefix),
-            argument,
-            repr(name),
-            f"must not begin with {SETTING_PREFIX}, which is reserved for the library and Outbox.stage_environment()",
-            "rename it, or use the corresponding argument of this construct",
-        )
+        if name.startswith(SETTING_PREFIX) and not name.startswith(OutboxSettings.prefix):
+            limit = (
+                f"must not begin with {SETTING_PREFIX}, which is reserved for the library and "
+                "Outbox.stage_environment()"
+            )
+            mistakes.add(argument, repr(name), limit, "rename it, or use the corresponding argument of this construct")
 
 
 def check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:

@@ -53,17 +53,13 @@ class HandlerCode:
     def check(self, mistakes: Mistakes) -> None:
         """Record a mistake for anything that is missing, or that would shadow another module."""
         lock = self.requirements
-        mistakes.require(
-            has_function(*module_and_function(self.handler), self.folder, lock),
-            "handler",
-            repr(self.handler),
-            "the function's asset has no such module or function",
-            how_to_find(self.handler, self.folder),
-        )
+        if not has_function(*module_and_function(self.handler), self.folder, lock):
+            limit = "the function's asset has no such module or function"
+            mistakes.add("handler", repr(self.handler), limit, how_to_find(self.handler, self.folder))
         if self.folder is not None:
             _check_folder(mistakes, self.folder, as_root=self.root is not None)
-        if lock is not None:
-            mistakes.require(lock.is_file(), "requirements_lock", lock, "must be a file", "correct the path")
+        if lock is not None and not lock.is_file():
+            mistakes.add("requirements_lock", lock, "must be a file", "correct the path")
 
 
 def _check_folder(mistakes: Mistakes, folder: Path, *, as_root: bool) -> None:

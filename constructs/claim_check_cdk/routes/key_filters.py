@@ -10,7 +10,7 @@ from constructs import Construct
 
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.records import Record
-from claim_check_cdk.base.tokens import known
+from claim_check_cdk.base.tokens import is_token
 from claim_check_cdk.base.validation import Mistakes
 
 _SAFE: Final = "/!-_.*'()"
@@ -145,13 +145,9 @@ def _complexity(filters: Sequence[KeyFilter]) -> int:
 
 def check_literal(mistakes: Mistakes, argument: str, text: str) -> None:
     """Record a mistake if a prefix or suffix is a token, or has characters that IAM would expand."""
-    mistakes.require(
-        known(text) is not None and not any(special in text for special in ("*", "?", "${")),
-        argument,
-        repr(text),
-        "must be known at synthesis and must not contain *, ? or ${, which S3 takes literally but IAM expands",
-        "pass a literal prefix or suffix",
-    )
+    if is_token(text) or any(special in text for special in ("*", "?", "${")):
+        limit = "must be known at synthesis and must not contain *, ? or ${, which S3 takes literally but IAM expands"
+        mistakes.add(argument, repr(text), limit, "pass a literal prefix or suffix")
 
 
 @dataclass(frozen=True)
@@ -165,9 +161,8 @@ class GivenKeys(Record):
 
 def check_filters(mistakes: Mistakes, filters: Sequence[KeyFilter]) -> None:
     """Record a mistake for an empty list, each prefix or suffix that isn't literal, and each overlapping pair."""
-    mistakes.require(
-        bool(filters), "filters", "[]", "must have at least one KeyFilter", "leave filters out to ingest every key"
-    )
+    if not filters:
+        mistakes.add("filters", "[]", "must have at least one KeyFilter", "leave filters out to ingest every key")
     for index, key_filter in enumerate(filters):
         check_literal(mistakes, f"filters[{index}].prefix", key_filter.prefix)
         check_literal(mistakes, f"filters[{index}].suffix", key_filter.suffix)

@@ -270,36 +270,24 @@ class PostgresStore:
         is_secret = _is_secret(self._database)
         is_dsql = _is_dsql(self._database)
         mistakes = Mistakes("PostgresStore")
-        mistakes.require(
-            not (is_secret and user),
-            "user",
-            user,
-            "has no effect when database is a secret",
-            "pass the cluster, instance or proxy instead of the secret, or leave user out to connect as the secret's "
-            "user",
-        )
-        mistakes.require(
-            self._user is not None or (self._secret is not None and not is_dsql),
-            "user",
-            user,
-            "must be a user that this database accepts",
-            "pass the name of a user that connects with IAM tokens or, except on Aurora DSQL, a user's secret",
-        )
-        mistakes.require(
-            self.vpc is not None or is_secret or is_dsql,
-            "vpc",
-            None,
-            "is required, because the database's VPC is unknown",
-            "pass the VPC that the database is in",
-        )
-        mistakes.require(
-            self._user is None or _accepts_tokens(self._database),
-            "user",
-            user,
-            "connects with an IAM token, which the database does not accept",
-            "pass a user's secret instead, or pass iam_authentication=True to the cluster. For a proxy, pass "
-            "iam_auth=True, which locks out its clients that use a password",
-        )
+        if is_secret and user:
+            fix = (
+                "pass the cluster, instance or proxy instead of the secret, or leave user out to connect as the "
+                "secret's user"
+            )
+            mistakes.add("user", user, "has no effect when database is a secret", fix)
+        if self._user is None and (self._secret is None or is_dsql):
+            fix = "pass the name of a user that connects with IAM tokens or, except on Aurora DSQL, a user's secret"
+            mistakes.add("user", user, "must be a user that this database accepts", fix)
+        if self.vpc is None and not is_secret and not is_dsql:
+            limit = "is required, because the database's VPC is unknown"
+            mistakes.add("vpc", None, limit, "pass the VPC that the database is in")
+        if self._user is not None and not _accepts_tokens(self._database):
+            fix = (
+                "pass a user's secret instead, or pass iam_authentication=True to the cluster. For a proxy, pass "
+                "iam_auth=True, which locks out its clients that use a password"
+            )
+            mistakes.add("user", user, "connects with an IAM token, which the database does not accept", fix)
         mistakes.raise_all()
 
     def _check_implied_database(self, target: Server) -> None:

@@ -9,8 +9,6 @@ from claim_check_cdk.base.validation import InvalidSettingsError, Mistakes
 
 def test_raise_all_does_nothing_without_mistakes() -> None:
     mistakes = Mistakes("Queue 'A'")
-    mistakes.require(True, "a", 1, "limit", "fix")  # noqa: FBT003 - a condition
-    mistakes.require(None, "b", 1, "limit", "fix")
     mistakes.require_range("c", 5, low=5, high=5, fix="fix")
     mistakes.require_range("d", None, low=5, high=5, fix="fix")
     mistakes.raise_all()
