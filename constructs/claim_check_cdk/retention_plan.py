@@ -104,10 +104,7 @@ class RetentionPlan:
     def terms(self) -> tuple[Term, ...]:
         """Return the durations that add up to the payload retention, in the order of the module docstring's formula."""
         archive = Term(
-            "archive",
-            self.archive,
-            "time in the dead-letter archive before each redrive",
-            self.redrive_rounds,
+            "archive", self.archive, "time in the dead-letter archive before each redrive", self.redrive_rounds
         )
         return (
             Term("before_send", self.before_send, "longest upload, plus any outbox, delay, or upload grant"),

@@ -5,12 +5,7 @@ from typing import Final
 
 from aws_cdk import Aws, CfnParameter, IResource, Stack
 
-from claim_check_cdk.base.shared import (
-    ResourceReference,
-    cached,
-    reference_to,
-    stage_of,
-)
+from claim_check_cdk.base.shared import ResourceReference, cached, reference_to, stage_of
 from claim_check_cdk.base.tokens import is_token, tokens_in
 
 _ssm_parameters: Final = defaultdict[Stack, dict[str, CfnParameter]](dict)

@@ -9,6 +9,7 @@ from constructs import Construct
 
 from claim_check_cdk.base.findings import report
 from claim_check_cdk.base.records import FinalStep, Record, record
+from claim_check_cdk.base.shared import top_level_stack
 from claim_check_cdk.base.templates import Templates
 from claim_check_cdk.base.tokens import at_synth, is_token
 from claim_check_cdk.policies.grants import needs_resource_policy
@@ -93,13 +94,10 @@ def _patterns_of(principal: iam.IPrincipal) -> list[str]:
 def _name_pattern(role: iam.Role) -> str:
     """Return a role's name or, if CloudFormation generates it, a pattern for the generated names in its stack."""
     resource = role.node.default_child
-    stack = Stack.of(role)
-    name = stack.resolve(resource.role_name) if isinstance(resource, iam.CfnRole) else {}
+    name = Stack.of(role).resolve(resource.role_name) if isinstance(resource, iam.CfnRole) else {}
     if name is not None:
         return name if isinstance(name, str) else ""
-    while stack.nested_stack_parent is not None:
-        stack = stack.nested_stack_parent
-    return f"{stack.stack_name}-"[:_STACK_NAME_CHARACTERS] + "*"
+    return f"{top_level_stack(role).stack_name}-"[:_STACK_NAME_CHARACTERS] + "*"
 
 
 def _at_any_path(kind: str, name: str) -> list[str]:

@@ -92,7 +92,11 @@ def _check_variables_size(function: Resource) -> Iterator[Finding]:
 
     Lambda measures the variables as JSON, so each quotation mark in a value is escaped and counts as two bytes.
     """
-    variables = _samples_of_variables(function)
+    try:
+        given: dict[str, object] = function.get("Environment.Variables", {})
+    except UnknownValueError:  # `_check_settings` reports it.
+        return
+    variables = {name: sample_of(function.template, value) for name, value in given.items() if value is not None}
     size = len(json.dumps(variables, separators=(",", ":"), ensure_ascii=False).encode())
     if size > LAMBDA_MAX_ENV_BYTES:
         largest = max(variables, key=lambda name: len(variables[name]))
@@ -106,18 +110,6 @@ def _check_variables_size(function: Resource) -> Iterator[Finding]:
             cause = variables[largest]  # The relay, the sweep, and each function that stages events have the same.
         value = f"The environment variables have about {size} bytes"
         yield Finding("settings", function, value, limit, fix, least=size, cause=cause)
-
-
-def _variables_of(function: Resource) -> dict[str, str]:
-    try:
-        given: dict[str, object] = function.get("Environment.Variables", {})
-    except UnknownValueError:  # `_check_settings` reports it.
-        return {}
-    return {name: str(value) for name, value in given.items() if value is not None}
-
-
-def _samples_of_variables(function: Resource) -> dict[str, str]:
-    return {name: sample_of(function.template, value) for name, value in _variables_of(function).items()}
 
 
 def _has_variables(variables: Mapping[str, str], prefix: str) -> bool:

@@ -4,6 +4,7 @@ import importlib
 import pkgutil
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
+from itertools import batched
 from pathlib import Path
 from typing import Any, Final, cast
 
@@ -47,9 +48,8 @@ def _check_stage(templates: Templates, records: Sequence[Record]) -> Iterator[st
         for one in some:
             findings.extend(found for kind, check in _rules if isinstance(one, kind) for found in check(templates, one))
 
-    everything = [*parts_of(templates.stage), *records]
-    for start in range(0, len(everything), _RECORDS_PER_CALLBACK):
-        _in_own_callback(templates.stage, partial(check_all, everything[start : start + _RECORDS_PER_CALLBACK]))
+    for some in batched([*parts_of(templates.stage), *records], _RECORDS_PER_CALLBACK):
+        _in_own_callback(templates.stage, partial(check_all, some))
     for finding in _distinct(one for one in findings if isinstance(one, Finding)):
         yield from _errors_of(finding.resource.construct, finding.rule, str(finding), finding.severity)
     for other in (one for one in findings if isinstance(one, ConstructFinding)):
