@@ -1,6 +1,6 @@
 """Adapts the ``dlq`` commands to an ingest, whose messages are S3 notifications and have no inbox rows."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from claim_check.dead_letters.messages import dead_letter_reason
@@ -96,10 +96,13 @@ class NotificationInspector:
 
 
 class NoRows:
-    """Stands in for the inbox, which an ingest lacks. The ``dlq`` commands call only `rows` on it."""
+    """Stands in for an inbox that an ingest lacks, or that ``find`` can't read. It has only what they call."""
 
     def rows(self, _keys: Sequence[str]) -> Mapping[str, InboxRow]:
         return {}
+
+    def open_rows(self, _consumer: str, **_filters: object) -> Iterator[InboxRow]:
+        return iter(())
 
 
 def queue_settings(ingest: IngestSettings) -> ConsumerSettings:

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check.errors import AccessDenied
+from claim_check.settings import ForeignMessages
 from claim_check.spec.object_keys import object_key
 from claim_check.spec.tables import inbox_key
 from claim_check_ops.cli.find import _summary
@@ -64,6 +65,14 @@ def lines(world):
     return [
         (event.state, event.reason, event.note and event.note.code, event.committed_items) for event in events(world)
     ]
+
+
+def test_a_message_for_a_decoder_that_sqs_moved_is_found_even_if_the_inbox_is_unreadable(world):
+    world.foreign = ForeignMessages(tenant_id="t-1", decode="not_installed:decode", allow_unverified=True)
+    identity = world.put_dead("another producer's format")
+    search = search_of_inbox(world)
+    search.read_dead_letters(None, with_rows=False)
+    assert [(event.dlq_message_id, event.reason) for event in search.events()] == [(identity, "Untraced")]
 
 
 def test_completed_event_is_listed_once_with_a_note_about_its_dlq_copy(world):
