@@ -9,7 +9,6 @@ from typing import Annotated, Any, Final
 
 import typer
 from rich.console import Console
-lazy from rich.filesize import decimal
 lazy from rich.table import Table
 
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
@@ -19,7 +18,7 @@ from claim_check_ops.shell.options import Tenants, Types, age_or_time
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import wrapped_command
-from claim_check_ops.shell.text import camel_case, counted, first_names, iso
+from claim_check_ops.shell.text import camel_case, counted, first_names, format_size, iso
 lazy from claim_check_ops.operations.find.results import FoundEvent, Gap, SearchResult
 lazy from claim_check_ops.operations.find.search import search
 lazy from claim_check_ops.operations.find.wording import Omission
@@ -183,7 +182,7 @@ def _listing(events: Sequence[FoundEvent], *, is_conversation: bool, reveal: boo
         "where": [_route(event) if is_conversation else event.place for event in events],
         "tenant": [event.shown_tenant for event in events],
         "type": [event.event_type for event in events],
-        ">size": [None if event.size is None else decimal(event.size) for event in events],
+        ">size": [None if event.size is None else format_size(event.size) for event in events],
         "state": [_state(event) for event in events],
         "!event": [event.shown_id for event in events],
         "domainRef": [_domain_ref(event) for event in events],

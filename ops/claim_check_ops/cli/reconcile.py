@@ -8,7 +8,6 @@ from typing import Annotated, Any, Final
 
 import typer
 from rich.console import Console
-lazy from rich.filesize import decimal
 lazy from rich.table import Table
 
 from claim_check.settings import ReconcilerSettings
@@ -17,7 +16,7 @@ from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import parse_duration, parse_whole_seconds
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import camel_case, counted, iso
+from claim_check_ops.shell.text import camel_case, counted, format_size, iso
 lazy from claim_check.reconciliation import Finding
 lazy from claim_check.reconciliation.unreceived import UnreceivedPayload
 lazy from claim_check_ops.discovery.catalog import discover
@@ -241,7 +240,8 @@ def _hints(counts: Mapping[str, int], consumer: str | None, *, reveal: bool) -> 
 
 def _payloads_table(counts: Mapping[str, int]) -> Table:
     rows = [
-        (name, f"{counts[name]:,}", decimal(counts[f"{name}_bytes"]), meaning) for name, meaning in _MEANINGS.items()
+        (name, f"{counts[name]:,}", format_size(counts[f"{name}_bytes"]), meaning)
+        for name, meaning in _MEANINGS.items()
     ]
     return terminal.table("Payloads", ("class", ">objects", ">size", "meaning"), rows)
 
@@ -260,7 +260,7 @@ def _summary(counts: Mapping[str, int]) -> str:
     pointers = f"Found {missing} in {counted(counts['pointers'], 'open row')}."
     if "deleted" not in counts:
         return pointers
-    size = decimal(counts.get("deleted_bytes", 0))
+    size = format_size(counts.get("deleted_bytes", 0))
     return f"{counted(counts['deleted'], 'payload')} ({size}) would be deleted. {pointers}"
 
 

@@ -9,7 +9,6 @@ from typing import Annotated, Any, Final
 
 import typer
 from rich.console import Console
-lazy from rich.filesize import decimal
 lazy from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn, TimeRemainingColumn, TransferSpeedColumn
 
 from claim_check.errors import ClaimCheckError
@@ -21,7 +20,7 @@ from claim_check_ops.shell.options import parse_duration
 from claim_check_ops.shell.progress_line import ProgressLine
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
-from claim_check_ops.shell.text import format_duration
+from claim_check_ops.shell.text import format_duration, format_size
 lazy from claim_check.messages.delivery import is_fifo
 lazy from claim_check.messages.payload_kinds import Claim
 lazy from claim_check.payloads.source import Step
@@ -318,7 +317,7 @@ def _print(sent: Sent) -> None:
     result = sent.result
     if isinstance(result, Published):
         delivery = "claim" if isinstance(result.payload, Claim) else "inline"
-        size = decimal(result.content_length)
+        size = format_size(result.content_length)
         terminal.echo(f"{result.message_id}  {delivery:<6}  {size:>9}  {name}")
     else:
         text = f"{result.message_id}  not sent: {name}: {explained(result.error)}"

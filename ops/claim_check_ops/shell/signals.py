@@ -18,16 +18,15 @@ _TERMINATE_SECONDS: Final = 0.1
 
 def exit_on_sigterm() -> AbstractContextManager[None]:
     """Treat SIGTERM, SIGHUP, and Ctrl-Break like Ctrl-C, so that the command can clean up before it exits."""
-    return _handled(signal.default_int_handler, _existing_signals("SIGTERM", "SIGHUP", "SIGBREAK"))
+    return _handled(signal.default_int_handler, _unless_ignored("SIGTERM", "SIGHUP", "SIGBREAK"))
 
 
 def uninterrupted() -> AbstractContextManager[None]:
     """Ignore Ctrl-C, SIGTERM, SIGHUP, and Ctrl-Break while the command cleans up."""
-    return _handled(lambda *_: None, _existing_signals("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK"))
+    return _handled(lambda *_: None, _unless_ignored("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK"))
 
 
-@contextmanager
-def stopped_by_signals(stop: Callable[[], object]) -> Iterator[None]:
+def stopped_by_signals(stop: Callable[[], object]) -> AbstractContextManager[None]:
     """Call ``stop`` on the first SIGTERM, Ctrl-C, or Ctrl-Break, and exit at once on the second.
 
     No message is lost in either case, because SQS redelivers unfinished messages.
@@ -43,13 +42,7 @@ def stopped_by_signals(stop: Callable[[], object]) -> Iterator[None]:
         stopping = True
         stop()
 
-    numbers = _existing_signals("SIGINT", "SIGTERM", "SIGBREAK")
-    before = {number: signal.signal(number, on_signal) for number in numbers}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
+    return _handled(on_signal, _existing_signals("SIGINT", "SIGTERM", "SIGBREAK"))
 
 
 @contextmanager
@@ -86,10 +79,13 @@ def _existing_signals(*names: str) -> list[int]:
     return [getattr(signal, name) for name in names if hasattr(signal, name)]
 
 
+def _unless_ignored(*names: str) -> list[int]:
+    return [number for number in _existing_signals(*names) if signal.getsignal(number) != signal.SIG_IGN]  # for nohup
+
+
 @contextmanager
 def _handled(handle: Callable[..., object], numbers: Iterable[int]) -> Iterator[None]:
-    caught = [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]  # respect nohup
-    before = {number: signal.signal(number, handle) for number in caught}
+    before = {number: signal.signal(number, handle) for number in numbers}
     try:
         yield
     finally:

@@ -224,8 +224,8 @@ class Deletion:
         self._rows_as_found |= {row.key: row.without_copy() for row in own if row.status is not Status.DELETED}
         inbox = self._dlq.inbox_changes
         with ParallelCalls(PARALLEL) as pool:
-            pool.start(lambda row: inbox.mark_deleted(row, note=self._note), own, wait=True)()
-            pool.start(self._keep_loaded_content, messages, wait=True)()
+            pool.map(lambda row: inbox.mark_deleted(row, note=self._note), own)
+            pool.map(self._keep_loaded_content, messages)
 
     def _keep_loaded_content(self, message: DeadLetteredMessage) -> None:
         """Record that an upload was discarded, if it conflicts with a fully loaded file of the same name."""

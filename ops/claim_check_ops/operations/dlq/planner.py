@@ -109,7 +109,7 @@ class RedrivePlanner:
         if not self._dlq.settings.load_from:
             return steps
         with ParallelCalls(self._dlq.parallel) as pool:
-            return pool.start(self._with_other_uploads, steps, wait=True)()
+            return pool.map(self._with_other_uploads, steps)
 
     def _with_row_at_destination(self, message: DeadLetteredMessage) -> DeadLetteredMessage:
         if message.unrelated_row is not None and self._goes_to_consumer(message):

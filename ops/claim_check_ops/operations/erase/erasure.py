@@ -392,7 +392,7 @@ class Erasure:
         with ParallelCalls(8) as pool:
             for batch in batched(items, _BATCH):
                 if not self._report.dry_run:
-                    pool.start(delete, batch, wait=True)()
+                    pool.map(delete, batch)
                 yield len(batch)
 
 

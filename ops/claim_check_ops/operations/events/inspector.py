@@ -76,7 +76,7 @@ class MessageInspector:
 
     def check_payloads(self, messages: Sequence[DeadLetteredMessage]) -> list[PayloadCheck]:
         with ParallelCalls(self._parallel) as pool:
-            return pool.start(partial(check_payload, self._settings, self._objects), messages, wait=True)()
+            return pool.map(partial(check_payload, self._settings, self._objects), messages)
 
     def _decode(self, delivery: Delivery, source: str) -> DeadLetteredMessage:
         message = DeadLetteredMessage(

@@ -29,11 +29,8 @@ class MinuteCache:
 
     @contextmanager
     def in_use(self) -> Iterator[None]:
-        token = _current.set(None if self._is_emulator else self)
-        try:
+        with _current.set(None if self._is_emulator else self):
             yield
-        finally:
-            _current.reset(token)
 
     def get[Value](self, key: Hashable, read: Callable[[], Value]) -> Value:
         with self._lock:

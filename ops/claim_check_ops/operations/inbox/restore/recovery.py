@@ -205,7 +205,7 @@ class RecoveryPlanner(RerunPlanner):
 def _copy_records(records: Sequence[InboxRow], live: InboxStore) -> list[InboxRow]:
     """Copy rows to the live inbox, and return the rows that were refused because their event already has a row."""
     with ParallelCalls(PARALLEL) as pool:
-        replies = pool.start(partial(live.replace, guard=None), records, wait=True)()
+        replies = pool.map(partial(live.replace, guard=None), records)
     return [
         record
         for record, refused in zip(records, replies, strict=True)
