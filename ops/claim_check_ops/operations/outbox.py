@@ -6,15 +6,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Self
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import shared
-from claim_check.errors import ClaimCheckError
 from claim_check.outbox import wiring
 from claim_check.outbox.failed import Decided, FailedRows
 from claim_check.outbox.rows import OutboxRow, retry_limit, unknown_state_of
 from claim_check.settings import RelaySettings
+from claim_check_ops.shell.aws import AWS_ERRORS
 from claim_check_ops.shell.text import camel_case, iso
 
 DONE: Final[frozenset[Decided]] = frozenset({"retried", "hurried", "discarded"})
@@ -61,7 +59,7 @@ def in_words(failed: FailedRows, decided: Mapping[str, Decided]) -> dict[str, st
     unchanged = [key for key, what in decided.items() if what == "not failed"]
     try:
         states = {key: state_in_words(failed, failed.row(key)) for key in unchanged}
-    except ClaimCheckError, ClientError, BotoCoreError:  # the other rows have changed, which must still be reported
+    except AWS_ERRORS:  # the other rows have changed, which must still be reported
         states = dict.fromkeys(unchanged, "it has not failed, or doesn't exist (its row couldn't be read again)")
     return {**decided, **states}
 

@@ -14,11 +14,14 @@ from botocore.session import Session
 from claim_check.aws.account import account_and_region, fix_in_shell, is_not_found
 from claim_check.aws.failures import code_of, kind_of
 from claim_check.aws.session import session_hooks, shared
-from claim_check.errors import ReadRefused, Unavailable
+from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
 from claim_check.messages.delivery import is_fifo, queue_name
 from claim_check.private_apis.credential_errors import is_expiry
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.stub_types import SQSClient
+
+AWS_ERRORS: Final = (ClaimCheckError, ClientError, BotoCoreError)
+"""What a failed request raises, whether it went through the library or straight to boto3."""
 
 _QUOTED_REQUEST: Final = re.compile(
     r"\s*(The Canonical String|x-amz-security-token\s*[:=]|AWS4-\w+-\S+ |Credential=|Signature=).*",

@@ -10,19 +10,16 @@ from http import HTTPStatus
 from typing import Any, Final, cast
 
 import typer
-from botocore.exceptions import BotoCoreError, ClientError
 from flask import current_app, render_template, request, url_for
 from werkzeug import Response
 from werkzeug.exceptions import MethodNotAllowed, NotFound
 
-from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.errors import InvalidSetting
 from claim_check_ops.discovery.catalog import Target, discover
 from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.shell.aws import explained
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.ui.formats import outside_of
-
-AWS_ERRORS: Final = (ClaimCheckError, ClientError, BotoCoreError)
 
 PAGE_SIZE: Final = 25
 

@@ -7,9 +7,6 @@ from datetime import datetime
 from functools import partial
 from typing import NamedTuple
 
-from botocore.exceptions import BotoCoreError, ClientError
-
-from claim_check.errors import ClaimCheckError
 from claim_check_ops.discovery.catalog import UNNAMED, discover
 from claim_check_ops.discovery.components import Consumer
 from claim_check_ops.discovery.inventory import NoDeployment
@@ -20,7 +17,7 @@ from claim_check_ops.operations.dlq.selecting import check_other_tenants, messag
 from claim_check_ops.operations.dlq.views import Document, MessageSummary, days_left, details, files_of
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.shell.aws import explained
+from claim_check_ops.shell.aws import AWS_ERRORS, explained
 from claim_check_ops.shell.suggestions import running, running_command, suggest
 
 
@@ -154,7 +151,7 @@ def list_consumer(
                 return ConsumerListing(consumer.name)
             dlq = find_dlq(UNNAMED, owner=consumer, archive=archive)
             return ConsumerListing(consumer.name, read(replace(dlq, observer=observer)))
-    except (ClaimCheckError, ClientError, BotoCoreError) as error:
+    except AWS_ERRORS as error:
         return ConsumerListing(consumer.name, error=f"{type(error).__name__}: {explained(error)}")
 
 

@@ -10,11 +10,9 @@ from itertools import batched, chain, islice, product
 from typing import Any, Final, Literal, get_args
 from urllib.parse import urlsplit
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from claim_check.aws.session import shared
 from claim_check.dynamodb.inbox import DynamoDbInbox
-from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.errors import InvalidSetting
 from claim_check.inbox import Inbox, InboxReader, InboxRow, Status
 from claim_check.inbox_stores import inbox_table
 from claim_check.outbox.rows import OutboxRow, OutboxStore
@@ -165,7 +163,7 @@ class Erasure:
                         for number in numbers:
                             report.deleted[store] += number
                             on_progress(f"{store}: {report.deleted[store]}")
-                except (ClaimCheckError, ClientError, BotoCoreError) as error:
+                except aws.AWS_ERRORS as error:
                     report.not_deleted.append(f"{store}: {type(error).__name__}: {aws.without_credentials(str(error))}")
             report.ended_at = iso(time.time())
             report.unmatched_ids = self.ids_not_found()

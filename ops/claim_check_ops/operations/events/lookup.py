@@ -11,15 +11,13 @@ from functools import partial
 from itertools import chain, islice, product
 from typing import Final, Literal
 
-from botocore.exceptions import BotoCoreError, ClientError
-
-from claim_check.errors import ClaimCheckError
 from claim_check.inbox import InboxReader, InboxRow, InboxStore, Status
 from claim_check.inbox.row_filter import RowFilter
 from claim_check.spec import tables
 from claim_check.spec.object_keys import id_hash
 from claim_check.states.query import idempotency_keys
 from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
+from claim_check_ops.shell.aws import AWS_ERRORS
 
 NO_TENANT: Final = "-"
 
@@ -156,7 +154,7 @@ def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_r
             raise _LimitReached
 
     found = []
-    with suppress(_LimitReached, ClaimCheckError, ClientError, BotoCoreError):
+    with suppress(_LimitReached, *AWS_ERRORS):
         for row in store.changed_rows(RowFilter(after=after, on_skipped=count)):
             count(1)
             if row.consumer == consumer and row.is_completed and row.linked_id is None:

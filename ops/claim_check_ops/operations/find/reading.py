@@ -6,8 +6,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from claim_check.errors import ClaimCheckError
 from claim_check.inbox.row_filter import RowFilter
 from claim_check_ops.discovery.former_retention import DEFAULT_PLAN_SECONDS
@@ -16,7 +14,7 @@ from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.results import FoundEvent, Gap
 from claim_check_ops.operations.find.wording import Omission
 from claim_check_ops.operations.notes import Note
-from claim_check_ops.shell.aws import explained
+from claim_check_ops.shell.aws import AWS_ERRORS, explained
 
 _PROGRESS_ROWS: Final = 1000
 
@@ -129,7 +127,7 @@ class Reading:
         except _BoundReached:
             code = Omission.BUCKET_LIMIT if optional else Omission.ROW_LIMIT
             self.gaps.append(Gap(place, Note(code, store=store, limit=self.max_rows)))
-        except (ClaimCheckError, ClientError, BotoCoreError, ImportError) as error:  # psycopg is optional
+        except (*AWS_ERRORS, ImportError) as error:  # psycopg is optional
             code = Omission.BUCKET_FAILED if optional else Omission.STORE_FAILED
             self.gaps.append(Gap(place, Note(code, store=store, error=explained(error).rstrip("."))))
 

@@ -11,7 +11,7 @@ from itertools import islice
 from operator import attrgetter
 from typing import Any, Final
 
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.exceptions import ClientError
 
 from claim_check import inbox_stores
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
@@ -198,7 +198,7 @@ def _count_archived(settings: ConsumerSettings | IngestSettings, region: Region)
     try:
         bucket = region.archive_of(dlq_url)
         return S3DeadLetterArchive(aws.client("s3"), bucket).count(queue_name(dlq_url), MAX_ROWS) if bucket else 0
-    except ClaimCheckError, ClientError, BotoCoreError:
+    except aws.AWS_ERRORS:
         return None
 
 

@@ -6,9 +6,6 @@ from contextvars import copy_context
 from itertools import chain, islice
 from typing import Final, Self
 
-from botocore.exceptions import BotoCoreError, ClientError
-
-from claim_check.errors import ClaimCheckError
 from claim_check_ops.operations.status.facts import MAX_ROWS, FailedRead
 from claim_check_ops.shell import aws
 
@@ -41,7 +38,7 @@ class ParallelReads:
         def run() -> Value | None:
             try:
                 return read(*args, **kwargs)
-            except (ClaimCheckError, ClientError, BotoCoreError) as error:
+            except aws.AWS_ERRORS as error:
                 self._errors[what] = aws.without_credentials(str(error))
                 return None
 

@@ -7,14 +7,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from claim_check.aws.session import shared
-from claim_check.errors import ClaimCheckError
 from claim_check_ops.discovery.start_check import CannotStart
-from claim_check_ops.shell.aws import without_credentials
+from claim_check_ops.shell.aws import AWS_ERRORS, without_credentials
 
-ERRORS: Final = (ClaimCheckError, ClientError, BotoCoreError)
 _POLL_SECONDS: Final = 0.2
 
 
@@ -73,7 +69,7 @@ def run(checks: Sequence[Check], *, timeout: float) -> None:
                 check.found = "function cannot start"
                 check.start_failure = without_accounts(str(error))
                 running.remove(check)
-            except ERRORS as error:
+            except AWS_ERRORS as error:
                 check.found = error_text(error)
                 running.remove(check)
         time.sleep(_POLL_SECONDS)
@@ -89,7 +85,7 @@ def noting(left: list[str], what: str) -> Iterator[None]:
     """Catch a failure to delete ``what``, and record it in ``left`` instead of raising."""
     try:
         yield
-    except ERRORS as error:
+    except AWS_ERRORS as error:
         left.append(f"{what} ({error_text(error)})")
 
 

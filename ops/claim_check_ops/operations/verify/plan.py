@@ -12,21 +12,12 @@ from claim_check_ops.discovery.components import Consumer, Ingest, Outbox
 from claim_check_ops.discovery.file_routes import RouteFault, route_faults
 from claim_check_ops.discovery.inventory import DeploymentNotFound, unreadable, why_unreadable
 from claim_check_ops.operations.alarm_topics import notifications, topic_faults
-from claim_check_ops.operations.verify.checks import (
-    ERRORS,
-    Check,
-    NotTested,
-    Test,
-    error_text,
-    noting,
-    run,
-    without_accounts,
-)
+from claim_check_ops.operations.verify.checks import Check, NotTested, Test, error_text, noting, run, without_accounts
 from claim_check_ops.operations.verify.consumers import ConsumerTest
 from claim_check_ops.operations.verify.ingests import IngestTest
 from claim_check_ops.operations.verify.routes import OutboxTest, Routes, TopicTest
 from claim_check_ops.operations.verify.subscriptions import subscriptions_in
-from claim_check_ops.shell.aws import get_queue
+from claim_check_ops.shell.aws import AWS_ERRORS, get_queue
 from claim_check_ops.shell.suggestions import suggest
 
 _ALARM: Final = "AWS::CloudWatch::Alarm"
@@ -67,7 +58,7 @@ class Plan:
             self.add(create())
         except NotTested as reason:
             self.not_tested.append(f"{name}: {reason}")
-        except ERRORS as error:
+        except AWS_ERRORS as error:
             self.checks.append(Check(name, "nothing", "completed", iter([error_text(error)])))
 
     def add_file_route(self, settings: ConsumerSettings) -> None:
@@ -84,7 +75,7 @@ class Plan:
         """Add a failing check for each topic through which these alarms would reach nobody."""
         try:
             faults = topic_faults(one for one in notifications() if one.alarm in alarms) if alarms else []
-        except ERRORS as error:
+        except AWS_ERRORS as error:
             self.not_tested.append(f"whether alarms reach anyone: {error_text(error)}")
             return
         for fault in faults:
@@ -131,7 +122,7 @@ def plan_for(stack: str, *, other_subscribers: bool) -> Plan:
 def _read_faults(settings: ConsumerSettings) -> list[RouteFault]:
     try:
         queue = get_queue(shared().sqs, settings.queue_url)
-    except ERRORS as error:
+    except AWS_ERRORS as error:
         return [RouteFault(f"the route of dropped files could not be checked: {error_text(error)}", is_certain=False)]
     return route_faults(queue.arn, settings.load_from)
 
