@@ -14,7 +14,7 @@ from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import AT_LIMIT
 from claim_check_ops.operations.dlq.redrive import Estimate, Preview
-from claim_check_ops.operations.dlq.report import Report, Stayed
+from claim_check_ops.operations.dlq.report import Report
 from claim_check_ops.operations.dlq.sending import OnProgress
 from claim_check_ops.operations.dlq.summaries import PARTICIPLES, by_cause, estimate_in_words, report_lines
 from claim_check_ops.operations.dlq.views import Verb
@@ -91,7 +91,7 @@ def show_report(report: Report, *, as_json: bool, verb: Verb = "redrive", **note
         raise typer.Exit(terminal.FAILED)
 
 
-def _stayed_table(stayed: Sequence[Stayed], verb: Verb) -> Table:
+def _stayed_table(stayed: Sequence[Planned], verb: Verb) -> Table:
     rows = (
         (code, len(messages), text, ", ".join(message.id for message in messages[:3]))
         for code, text, messages in by_cause(stayed)

@@ -11,9 +11,10 @@ from claim_check.errors import ErrorCode
 from claim_check.inbox import InboxReader, InboxRow, Status
 from claim_check.messages.delivery import is_fifo
 from claim_check_ops.operations.dlq.order import Place, can_lose_order, overtaking, unread_places
+from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, without_body
 from claim_check_ops.operations.dlq.sources import ArchiveSource, Source
-from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, Why, public_code
+from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, Why
 from claim_check_ops.operations.events.attempts import Baseline, CrashWatch, has_failed_since
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.operations.events.selection import Selection
@@ -94,20 +95,6 @@ class Moved:
         return camel_case({name: value for name, value in asdict(self).items() if name not in internal})
 
 
-@dataclass(frozen=True, slots=True)
-class Stayed:
-    message: DeadLetteredMessage
-    why: Note[Why]
-
-    @property
-    def code(self) -> str:
-        return public_code(self.why)
-
-    @property
-    def text(self) -> str:
-        return str(self.why)
-
-
 @dataclass(slots=True)
 class Report:
     """The results of a redrive.
@@ -131,7 +118,7 @@ class Report:
     run: str
     expected_ids: frozenset[str] = frozenset()
     moved: list[Moved] = field(default_factory=list)
-    stayed: list[Stayed] = field(default_factory=list)
+    stayed: list[Planned] = field(default_factory=list)
     completed: list[str] = field(default_factory=list)
     not_deleted: set[str] = field(default_factory=set)
     hidden: set[str] = field(default_factory=set)
@@ -283,7 +270,7 @@ class Accounts:
         self._report.completed += [message.id for message in messages if message.id not in self._report.not_deleted]
 
     def note_stayed(self, message: DeadLetteredMessage, why: Note[Why]) -> None:
-        self._report.stayed.append(Stayed(without_body(message), why))
+        self._report.stayed.append(Planned(without_body(message), "stay", why=why))
 
     def note_deletion(self, messages: Sequence[DeadLetteredMessage], *, refused: Collection[str]) -> None:
         """Record an attempt to delete messages. One that's left in an earlier source stays in the report."""

@@ -11,7 +11,7 @@ from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import AT_LIMIT
 from claim_check_ops.operations.dlq.redrive import Estimate
 from claim_check_ops.operations.dlq.remedies import remedy_for
-from claim_check_ops.operations.dlq.report import Report, Stayed
+from claim_check_ops.operations.dlq.report import Report
 from claim_check_ops.operations.dlq.views import NAMES_SHOWN, WHY_UNSEEN, Verb, other_queues_left_out
 from claim_check_ops.operations.dlq.wording import ALREADY_COMPLETED, LOAD_GIVEN_UP, NEWER_UPLOAD, REPLACED, ROW_EXPIRED
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
@@ -110,8 +110,8 @@ class Cause(NamedTuple):
     messages: list[DeadLetteredMessage]
 
 
-def by_cause(unsent: Iterable[Stayed | Planned]) -> list[Cause]:
-    groups: dict[tuple[str, str], list[Stayed | Planned]] = {}
+def by_cause(unsent: Iterable[Planned]) -> list[Cause]:
+    groups: dict[tuple[str, str], list[Planned]] = {}
     for entry in unsent:
         groups.setdefault((entry.code, without_values(entry.text)), []).append(entry)
     causes = [

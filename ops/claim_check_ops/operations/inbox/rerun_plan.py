@@ -22,7 +22,7 @@ from claim_check_ops.operations.dlq.pace import Limit
 from claim_check_ops.operations.dlq.planner import Planned
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Observer
 from claim_check_ops.operations.dlq.redrive import Preview, Progress
-from claim_check_ops.operations.dlq.report import Report, Stayed
+from claim_check_ops.operations.dlq.report import Report
 from claim_check_ops.operations.dlq.sending import Redrive, RedriveOptions
 from claim_check_ops.operations.dlq.views import Document
 from claim_check_ops.operations.dlq.wording import Order
@@ -140,7 +140,7 @@ def _name_not_kept(rows: Sequence[InboxRow], dlq: DeadLetterQueue, *, is_former:
     return named
 
 
-def _name_unsent(staying: Sequence[Planned | Stayed], source: KeptMessages) -> None:
+def _name_unsent(staying: Sequence[Planned], source: KeptMessages) -> None:
     """Name the events that ``--from`` can't send. Other commands read only the live inbox, so none would show them."""
     if isinstance(source, FormerMessages):
         unsent = [(source.row_with(entry.message), entry.text) for entry in staying]
