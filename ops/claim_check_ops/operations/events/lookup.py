@@ -17,6 +17,7 @@ from claim_check.spec import tables
 from claim_check.spec.object_keys import id_hash
 from claim_check.states.query import idempotency_keys
 from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
+from claim_check_ops.operations.events.meter import LimitReached, Meter
 from claim_check_ops.shell.aws import AWS_ERRORS
 
 NO_TENANT: Final = "-"
@@ -136,27 +137,14 @@ def several_tenants(tenants: Iterable[str]) -> str:
     return f"several tenants use this ID: {', '.join(sorted(tenants))}"
 
 
-class _LimitReached(Exception):
-    """Raised to stop the scan once it has read enough rows."""
-
-
 def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_rows: int) -> list[InboxRow]:
     """Return a consumer's completed rows among the table's first ``max_rows``, because they aren't indexed.
 
     The result is only a hint, so after an error, it's the rows that were found so far.
     """
-    read = 0
-
-    def count(rows: int) -> None:
-        nonlocal read
-        read += rows
-        if read > max_rows:
-            raise _LimitReached
-
-    found = []
-    with suppress(_LimitReached, *AWS_ERRORS):
-        for row in store.changed_rows(RowFilter(after=after, on_skipped=count)):
-            count(1)
-            if row.consumer == consumer and row.is_completed and row.linked_id is None:
-                found.append(row)
+    meter = Meter(max_rows)
+    found: list[InboxRow] = []
+    with suppress(LimitReached, *AWS_ERRORS):
+        rows = meter.each(store.changed_rows(RowFilter(after=after, on_skipped=meter.add)))
+        found.extend(row for row in rows if row.consumer == consumer and row.is_completed and row.linked_id is None)
     return found

@@ -20,6 +20,7 @@ from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.dlq.wording import Why
 from claim_check_ops.operations.events.dead_letters import COMPLETED, DeadLetteredMessage
 from claim_check_ops.operations.events.malformed import UnverifiedIds
+from claim_check_ops.operations.events.meter import Meter
 from claim_check_ops.operations.events.originals import address_of, object_of_message, object_of_row
 from claim_check_ops.operations.find.describer import Describer
 from claim_check_ops.operations.find.results import FoundEvent, Gap, is_named
@@ -29,7 +30,7 @@ from claim_check_ops.shell.aws import get_queue
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import counted
 lazy from claim_check_ops.operations.events.selection import Selection
-lazy from claim_check_ops.operations.find.reading import Meter, Reading
+lazy from claim_check_ops.operations.find.reading import Reading
 
 DEAD_LETTERS: Final = 1000
 """The maximum number of messages to read from a DLQ, as in ``dlq list``. They're all invisible during the read."""

@@ -11,6 +11,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import DropLocation
 from claim_check.stub_types import ObjectVersionTypeDef
 from claim_check_ops.operations.catch_up.missed_files import CatchUp, File
+from claim_check_ops.operations.events.meter import Meter
 from claim_check_ops.operations.find.results import (
     CHANGED,
     IGNORED,
@@ -26,7 +27,7 @@ from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import iso
 lazy from claim_check_ops.operations.find.consumers import ConsumerSearch
-lazy from claim_check_ops.operations.find.reading import Meter, Reading
+lazy from claim_check_ops.operations.find.reading import Reading
 
 _PAGE_KEYS: Final = 1000
 """The number of keys in one page of an S3 listing."""

@@ -4,48 +4,17 @@ import math
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import Final
 
 from claim_check.errors import ClaimCheckError
 from claim_check.inbox.row_filter import RowFilter
 from claim_check_ops.discovery.former_retention import DEFAULT_PLAN_SECONDS
 from claim_check_ops.operations.dlq.queue import Sample
+from claim_check_ops.operations.events.meter import LimitReached, Meter
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.results import FoundEvent, Gap
 from claim_check_ops.operations.find.wording import Omission
 from claim_check_ops.operations.notes import Note
 from claim_check_ops.shell.aws import AWS_ERRORS, explained
-
-_PROGRESS_ROWS: Final = 1000
-
-
-class _BoundReached(Exception):
-    """Raised to stop reading a store when the row limit is exceeded."""
-
-
-class Meter:
-    """Counts the rows read from one store, and aborts the enclosing `Reading.part` block if they exceed the limit."""
-
-    def __init__(self, most: int, on_progress: Callable[[int], object]) -> None:
-        self._most = most
-        self._on_progress = on_progress
-        self._read = 0
-
-    def add(self, count: int) -> None:
-        before = self._read
-        self._read += count
-        if self._read > self._most:
-            raise _BoundReached
-        if self._read // _PROGRESS_ROWS > before // _PROGRESS_ROWS:
-            self._on_progress(self._read)
-
-    def restarted(self) -> Meter:
-        return Meter(self._most, self._on_progress)
-
-    def each[Row](self, rows: Iterable[Row]) -> Iterator[Row]:
-        for row in rows:
-            self.add(1)
-            yield row
 
 
 @dataclass(kw_only=True)
@@ -110,7 +79,7 @@ class Reading:
             return
         try:
             yield from meter.each(changed_rows(replace(wanted, correlations=self.correlations)))
-        except _BoundReached, ClaimCheckError:
+        except LimitReached, ClaimCheckError:
             yield from unfinished(meter.restarted())
             raise
 
@@ -124,7 +93,7 @@ class Reading:
         self.on_progress(f"{place}: searching {store}")
         try:
             yield Meter(self.max_rows, lambda read: self.on_progress(f"{place}: searching {store}, {read:,} read"))
-        except _BoundReached:
+        except LimitReached:
             code = Omission.BUCKET_LIMIT if optional else Omission.ROW_LIMIT
             self.gaps.append(Gap(place, Note(code, store=store, limit=self.max_rows)))
         except (*AWS_ERRORS, ImportError) as error:  # psycopg is optional

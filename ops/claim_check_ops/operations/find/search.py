@@ -25,12 +25,13 @@ from claim_check_ops.discovery.components import Consumer, Ingest, Outbox
 from claim_check_ops.discovery.inventory import Inventory, WorkersUnknown, unreadable, why_unreadable
 from claim_check_ops.operations.defaults import MAX_SEARCH_ROWS
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
+from claim_check_ops.operations.events.meter import Meter
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.operations.find.consumers import ConsumerSearch
 from claim_check_ops.operations.find.conversation import in_published_order
 from claim_check_ops.operations.find.describer import domain_ref_in
 from claim_check_ops.operations.find.files import read_files, stray_files
-from claim_check_ops.operations.find.reading import Meter, Reading
+from claim_check_ops.operations.find.reading import Reading
 from claim_check_ops.operations.find.results import NOT_RECEIVED, FoundEvent, Gap, SearchResult, is_named
 from claim_check_ops.operations.find.wording import Omission, Remark
 from claim_check_ops.operations.notes import Note

@@ -5,6 +5,7 @@ rows are a journal of what was committed. The payload bucket can't serve as that
 the payloads of events whose senders rolled back.
 """
 
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import batched
@@ -19,6 +20,7 @@ from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.operations.events.advice import NEW_IDENTITY
 from claim_check_ops.operations.events.lookup import tenant_of
+from claim_check_ops.operations.events.meter import Meter
 from claim_check_ops.operations.inbox.rerun import CompletedEvents
 from claim_check_ops.operations.inbox.skip import can_be_skipped
 from claim_check_ops.shell.suggestions import suggest
@@ -300,15 +302,5 @@ class _Store[Row](Protocol):
 def changed_rows[Row](
     store: _Store[Row], name: str, *, after: float, on_progress: Callable[[str], object]
 ) -> Iterator[Row]:
-    read = 0
-
-    def count(rows: int) -> None:
-        nonlocal read
-        before = read
-        read += rows
-        if read // _REPORT_EVERY_ROWS > before // _REPORT_EVERY_ROWS:
-            on_progress(f"Read {read:,} rows of the {name}")
-
-    for row in store.changed_rows(RowFilter(after=after, on_skipped=count)):
-        count(1)
-        yield row
+    meter = Meter(math.inf, lambda read: on_progress(f"Read {read:,} rows of the {name}"), every=_REPORT_EVERY_ROWS)
+    yield from meter.each(store.changed_rows(RowFilter(after=after, on_skipped=meter.add)))
