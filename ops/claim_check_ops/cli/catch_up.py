@@ -9,7 +9,7 @@ from rich.console import Console
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
-from claim_check_ops.shell.options import DryRun, age_or_time, moment
+from claim_check_ops.shell.options import DryRun, moment, time_option
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.text import iso
 lazy from claim_check_ops.discovery.catalog import discover
@@ -22,18 +22,14 @@ lazy from claim_check_ops.operations.catch_up.missed_files import File
 def catch_up(
     *,
     prefix: Annotated[str | None, typer.Option(help="Only files whose keys start with this prefix.")] = None,
-    since: Annotated[
-        float | None,
-        typer.Option(parser=age_or_time, metavar="TIME", help="Only uploads begun since then: 2h, 2026-07-06T10:00Z."),
-    ] = None,
+    since: Annotated[float | None, time_option("Only uploads begun since then: 2h, 2026-07-06T10:00Z.")] = None,
     loading_since: Annotated[
         float | None,
-        typer.Option(
-            parser=moment,
-            metavar="TIME",
-            help="When load_from was first deployed for these files. If the inbox's records go back that far, "
+        time_option(
+            "When load_from was first deployed for these files. If the inbox's records go back that far, "
             "files of any age are enqueued. If the consumer has already received files, use --prefix to select "
             "one load_from location at a time.",
+            moment,
         ),
     ] = None,
     reveal: Annotated[bool, typer.Option("--reveal", help="Print each file's state, ID, and key.")] = False,

@@ -14,7 +14,7 @@ lazy from rich.table import Table
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
 from claim_check_ops.operations.defaults import MAX_SEARCH_ROWS
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.options import Tenants, Types, age_or_time
+from claim_check_ops.shell.options import Tenants, Types, time_option
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import wrapped_command
@@ -34,16 +34,9 @@ def find(
     tenant: Tenants = None,
     since: Annotated[
         float | None,
-        typer.Option(
-            parser=age_or_time,
-            metavar="TIME",
-            help="Only events active since this age or time, such as 2h, 3d, or 2026-07-06T10:00Z. Default: all.",
-        ),
+        time_option("Only events active since this age or time, such as 2h, 3d, or 2026-07-06T10:00Z. Default: all."),
     ] = None,
-    before: Annotated[
-        float | None,
-        typer.Option(parser=age_or_time, metavar="TIME", help="Only events that arrived before this age or time."),
-    ] = None,
+    before: Annotated[float | None, time_option("Only events that arrived before this age or time.")] = None,
     event_type: Types = None,
     identity: Annotated[
         list[str] | None,

@@ -22,9 +22,10 @@ from claim_check_ops.shell.options import (
     Rate,
     Tenants,
     Types,
-    age_or_time,
     moment,
     parse_stuck_after,
+    seconds_option,
+    time_option,
 )
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
@@ -127,10 +128,8 @@ def list_rows(
     stuck: Annotated[bool, typer.Option("--stuck", help="Only rows that `claim-check status` calls stuck.")] = False,
     stuck_after: Annotated[
         float,
-        typer.Option(
-            parser=parse_stuck_after,
-            metavar="SECONDS",
-            help="A row is stuck this long after its lease ends or its last attempt fails: 600, 10m, 1h.",
+        seconds_option(
+            "A row is stuck this long after its lease ends or its last attempt fails: 600, 10m, 1h.", parse_stuck_after
         ),
     ] = DEFAULT_STUCK_SECONDS,
     tenant: Annotated[str | None, typer.Option(help="Only rows of this tenant.")] = None,
@@ -295,20 +294,14 @@ def rerun(
     *,
     before: Annotated[
         float | None,
-        typer.Option(
-            parser=moment,
-            metavar="TIME",
-            help="Only events completed before this time. Pass the time when you deployed the corrected handler, "
+        time_option(
+            "Only events completed before this time. Pass the time when you deployed the corrected handler, "
             "such as 2026-07-06T10:00Z. Not needed for skipped or dead-lettered events, or with --from.",
+            moment,
         ),
     ] = None,
     since: Annotated[
-        float | None,
-        typer.Option(
-            parser=age_or_time,
-            metavar="TIME",
-            help="Only events completed since this age or time, such as 2h or 2026-07-06T10:00Z.",
-        ),
+        float | None, time_option("Only events completed since this age or time, such as 2h or 2026-07-06T10:00Z.")
     ] = None,
     tenant: Tenants = None,
     event_type: Types = None,

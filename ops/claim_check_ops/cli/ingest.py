@@ -9,7 +9,7 @@ from rich.console import Console
 from claim_check_ops.cli.targets import IngestTarget, with_option_groups
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.account_label import name_account
-from claim_check_ops.shell.options import parse_whole_seconds
+from claim_check_ops.shell.options import parse_whole_seconds, seconds_option
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import camel_case, counted, format_duration, iso
@@ -39,12 +39,7 @@ def reconcile(
     ] = False,
     rate: Annotated[int | None, typer.Option(help="Events to queue per second. Default: the deployed setting.")] = None,
     grace: Annotated[
-        int | None,
-        typer.Option(
-            parser=parse_whole_seconds,
-            metavar="SECONDS",
-            help="Skip objects newer than this, such as 600, 10m, or 1h.",
-        ),
+        int | None, seconds_option("Skip objects newer than this, such as 600, 10m, or 1h.", parse_whole_seconds)
     ] = None,
     reveal: Annotated[bool, typer.Option("--reveal", help="Print the object key of each difference.")] = False,
     as_json: terminal.AsJson = False,

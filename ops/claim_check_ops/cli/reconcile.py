@@ -13,7 +13,7 @@ lazy from rich.table import Table
 from claim_check.settings import ReconcilerSettings
 from claim_check.spec.object_keys import key_hash
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.options import parse_duration, parse_whole_seconds
+from claim_check_ops.shell.options import age_option, parse_whole_seconds
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.text import camel_case, counted, format_size, iso
@@ -44,18 +44,12 @@ def reconcile(
     prefix: Annotated[str | None, typer.Option(help="Only keys under a prefix, such as payloads/tenants/t-1/.")] = None,
     grace: Annotated[
         int | None,
-        typer.Option(
-            parser=parse_whole_seconds,
-            metavar="AGE",
-            help="Skip payloads newer than this, such as 6h. Default: the deployed setting.",
-        ),
+        age_option("Skip payloads newer than this, such as 6h. Default: the deployed setting.", parse_whole_seconds),
     ] = None,
     keep_completed: Annotated[
         float | None,
-        typer.Option(
-            parser=parse_duration,
-            metavar="AGE",
-            help="Count the payloads that a reconciler with this setting would delete. Default: the deployed setting.",
+        age_option(
+            "Count the payloads that a reconciler with this setting would delete. Default: the deployed setting."
         ),
     ] = None,
     checkpoint: Annotated[

@@ -16,7 +16,7 @@ from claim_check.settings import ProducerSettings, WireFormat
 from claim_check_ops.discovery.start_check import CannotStart
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.aws import ExpiredToken, expiry_as_aws_error, explained
-from claim_check_ops.shell.options import parse_duration
+from claim_check_ops.shell.options import age_option
 from claim_check_ops.shell.progress_line import ProgressLine
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.suggestions import suggest
@@ -103,12 +103,7 @@ def send(
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait until each file is completed or dead-lettered, and print the outcome.")
     ] = False,
-    timeout: Annotated[
-        float | None,
-        typer.Option(
-            parser=parse_duration, metavar="AGE", help="Total time limit for --wait, such as 15m. Default: 5m."
-        ),
-    ] = None,
+    timeout: Annotated[float | None, age_option("Total time limit for --wait, such as 15m. Default: 5m.")] = None,
     consumer: Annotated[
         str | None,
         typer.Option(

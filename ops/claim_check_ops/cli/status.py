@@ -9,7 +9,7 @@ import typer
 
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.options import parse_stuck_after
+from claim_check_ops.shell.options import parse_stuck_after, seconds_option
 from claim_check_ops.shell.suggestions import running_command
 from claim_check_ops.shell.terminal import AsJson, wrapped, wrapped_command
 lazy from claim_check_ops.discovery.catalog import LIMITED_BY_SHELL, Target, discover, one_name
@@ -33,10 +33,8 @@ def status(
     ] = None,
     stuck_after: Annotated[
         float,
-        typer.Option(
-            parser=parse_stuck_after,
-            metavar="SECONDS",
-            help="Report messages and unfinished work as stuck after this long, such as 600, 10m, or 1h.",
+        seconds_option(
+            "Report messages and unfinished work as stuck after this long, such as 600, 10m, or 1h.", parse_stuck_after
         ),
     ] = DEFAULT_STUCK_SECONDS,
     watch: Annotated[bool, typer.Option("--watch", help="Refresh every 5 seconds until you press Ctrl-C.")] = False,

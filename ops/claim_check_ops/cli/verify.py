@@ -8,7 +8,7 @@ from rich.console import Console
 
 from claim_check.errors import ErrorCode
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.options import parse_duration
+from claim_check_ops.shell.options import age_option
 from claim_check_ops.shell.signals import exit_on_sigterm
 from claim_check_ops.shell.text import counted
 lazy from claim_check.aws.session import shared
@@ -27,9 +27,9 @@ _ALARMS: Final = (
 def verify(
     stack: Annotated[str, typer.Argument(help="Name of the CloudFormation stack.", metavar="STACK")],
     *,
-    timeout: Annotated[
-        float, typer.Option(parser=parse_duration, metavar="AGE", help="How long to wait for all outcomes.")
-    ] = cast("float", "3m"),  # `parse_duration` parses the default, too
+    timeout: Annotated[float, age_option("How long to wait for all outcomes.")] = cast(
+        "float", "3m"
+    ),  # `parse_duration` parses the default, too
     other_subscribers: Annotated[
         bool,
         typer.Option(

@@ -11,7 +11,7 @@ import typer
 
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import WORKER_GRACE_SECONDS, WORKER_VISIBILITY_SECONDS
-from claim_check_ops.shell.options import parse_seconds, parse_whole_seconds
+from claim_check_ops.shell.options import parse_whole_seconds, seconds_option
 from claim_check_ops.shell.process import ForcedExit, health, in_processes, owns_process, run_until_stopped
 from claim_check_ops.shell.signals import terminable_pools
 from claim_check_ops.shell.terminal import exit_codes, warn
@@ -43,35 +43,25 @@ def worker(
     ] = None,
     visibility: Annotated[
         int,
-        typer.Option(
-            parser=parse_whole_seconds,
-            metavar="SECONDS",
-            help="How long until other workers receive a crashed worker's messages, such as 90 or 2m.",
+        seconds_option(
+            "How long until other workers receive a crashed worker's messages, such as 90 or 2m.", parse_whole_seconds
         ),
     ] = WORKER_VISIBILITY_SECONDS,
     time_limit: Annotated[
-        float | None,
-        typer.Option(
-            parser=parse_seconds,
-            metavar="SECONDS",
-            help="Maximum time per message, such as 600, 10m, or 1h. Default: just under 12 hours.",
-        ),
+        float | None, seconds_option("Maximum time per message, such as 600, 10m, or 1h. Default: just under 12 hours.")
     ] = None,
     retry_for: Annotated[
         int | None,
-        typer.Option(
-            parser=parse_whole_seconds,
-            metavar="SECONDS",
-            help="Retry a failing message for at least this long, such as 10m or 1h. Default: the pipeline's setting.",
+        seconds_option(
+            "Retry a failing message for at least this long, such as 10m or 1h. Default: the pipeline's setting.",
+            parse_whole_seconds,
         ),
     ] = None,
     grace: Annotated[
         float,
-        typer.Option(
-            parser=parse_seconds,
-            metavar="SECONDS",
-            help="How long handlers get to finish after SIGTERM or SIGINT. Set the container's stop timeout to this "
-            "plus 5 seconds.",
+        seconds_option(
+            "How long handlers get to finish after SIGTERM or SIGINT. Set the container's stop timeout to this "
+            "plus 5 seconds."
         ),
     ] = WORKER_GRACE_SECONDS,
 ) -> None:

@@ -7,7 +7,7 @@ import typer
 
 from claim_check_ops.cli.targets import OptionGroup
 from claim_check_ops.operations.events.selection import Selection
-from claim_check_ops.shell.options import Tenants, Types, parse_duration, parse_since
+from claim_check_ops.shell.options import Tenants, Types, parse_since, time_option
 
 Identity = Annotated[str, typer.Argument(help="Event ID or SQS message ID.", metavar="ID")]
 DlqUrl = Annotated[str | None, typer.Option(help="URL of the dead-letter queue. Default: the consumer's.")]
@@ -15,14 +15,6 @@ DlqUrl = Annotated[str | None, typer.Option(help="URL of the dead-letter queue. 
 
 def _repeatable(flag: str, description: str) -> Any:
     return typer.Option(flag, help=f"{description} Repeatable.")
-
-
-def _time(description: str) -> Any:
-    return typer.Option(parser=parse_since, metavar="TIME", help=description)
-
-
-def age_option(description: str) -> Any:
-    return typer.Option(parser=parse_duration, metavar="AGE", help=description)
 
 
 def _selection(
@@ -40,8 +32,12 @@ def _selection(
         list[str] | None, _repeatable("--id", "Event ID or SQS message ID. Add --tenant if several tenants use it.")
     ] = None,
     # These are float | datetime | None, but Typer doesn't support unions.
-    older_than: Annotated[Any, _time("Only messages dead-lettered before then: 15m, 3d, 2026-07-06T10:00Z.")] = None,
-    since: Annotated[Any, _time("Only messages dead-lettered since then: 2h, 3d, 2026-07-06T10:00Z.")] = None,
+    older_than: Annotated[
+        Any, time_option("Only messages dead-lettered before then: 15m, 3d, 2026-07-06T10:00Z.", parse_since)
+    ] = None,
+    since: Annotated[
+        Any, time_option("Only messages dead-lettered since then: 2h, 3d, 2026-07-06T10:00Z.", parse_since)
+    ] = None,
 ) -> Selection:
     return Selection(
         reasons=reason or (),

@@ -7,11 +7,11 @@ from typing import Annotated, Any, cast
 import typer
 lazy from rich.table import Table
 
-from claim_check_ops.cli.dlq.options import DlqUrl, Filters, Queue, QueueOptions, age_option
+from claim_check_ops.cli.dlq.options import DlqUrl, Filters, Queue, QueueOptions
 from claim_check_ops.cli.targets import ConsumerOrIngestTarget, with_option_groups
 from claim_check_ops.operations.defaults import DEFAULT_RATE
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.options import BytesPerSecond, DryRun, Rate
+from claim_check_ops.shell.options import BytesPerSecond, DryRun, Rate, age_option
 from claim_check_ops.shell.terminal import AsJson
 lazy from claim_check_ops.cli.dlq.queue import exit_if_incomplete, opened, warn_of_unseen
 lazy from claim_check_ops.cli.resending import how_to_start, leads_to_staying, plan_table, sending_progress, show_report

@@ -9,10 +9,10 @@ import typer
 from rich.console import Console
 lazy from rich.table import Table
 
-from claim_check_ops.cli.dlq.options import Identity, Queue, age_option
+from claim_check_ops.cli.dlq.options import Identity, Queue
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
 from claim_check_ops.shell import terminal
-from claim_check_ops.shell.options import DryRun
+from claim_check_ops.shell.options import DryRun, age_option
 from claim_check_ops.shell.suggestions import suggest
 from claim_check_ops.shell.terminal import AsJson
 from claim_check_ops.shell.text import counted, format_size
