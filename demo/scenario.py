@@ -132,5 +132,5 @@ def _text(value: object) -> object:
 @contextmanager
 def progress(console: Console, title: str) -> Iterator[Show]:
     """Display a progress line until the block ends, and yield the callback that updates it."""
-    with terminal.progress(console, title) as show:
+    with terminal.progress(title, console) as show:
         yield lambda text, done, total: show(f"{title} ({done}/{total}): {text}")

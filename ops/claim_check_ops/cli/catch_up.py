@@ -4,7 +4,6 @@ import shlex
 from typing import Annotated
 
 import typer
-from rich.console import Console
 
 from claim_check_ops.cli.targets import ConsumerTarget, with_option_groups
 from claim_check_ops.shell import terminal
@@ -72,7 +71,7 @@ def catch_up(
     with (
         terminal.exit_codes(hint=". It is safe to run the command again."),
         exit_on_sigterm(),
-        terminal.progress(Console(stderr=True), "") as progress,
+        terminal.progress() as progress,
     ):
         settings = discover().one(Consumer, target).settings
         name_account(settings.queue_url)

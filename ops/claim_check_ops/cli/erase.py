@@ -5,7 +5,6 @@ from functools import partial
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
 
 from claim_check_ops.cli.interruptions import interruption_text
 from claim_check_ops.shell import terminal
@@ -84,7 +83,7 @@ def erase(
         erasure = prepare(report, identity or [], stack)
         name_account(*(consumer.queue_url for consumer in erasure.consumers))
         stores = list(erasure.stores(on_scan=terminal.warn))
-    with exit_on_sigterm(), terminal.progress(Console(stderr=True), "") as show:
+    with exit_on_sigterm(), terminal.progress() as show:
         erasure.run(stores, on_progress=show)
     _warn_of_unknown_ids(report.unmatched_ids)
     terminal.show(

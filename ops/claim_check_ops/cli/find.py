@@ -108,7 +108,7 @@ def find(
         )
     if not all(correlation or ()):
         raise typer.BadParameter("must not be empty. Fix: give a value, or leave it out", param_hint="--correlation")
-    with exit_on_sigterm(), terminal.progress(Console(stderr=True), "") as progress:
+    with exit_on_sigterm(), terminal.progress() as progress:
         result = search(
             target,
             tenants=tenant or (),

@@ -4,7 +4,6 @@ from dataclasses import asdict
 from typing import Annotated, Final
 
 import typer
-from rich.console import Console
 
 from claim_check_ops.cli.targets import IngestTarget, with_option_groups
 from claim_check_ops.shell import terminal
@@ -63,7 +62,7 @@ def reconcile(
     with (
         terminal.exit_codes(hint="" if dry_run else ". To resume, run the command again without --restart."),
         exit_on_sigterm(),
-        terminal.progress(Console(stderr=True), "") as progress,
+        terminal.progress() as progress,
     ):
         settings = discover().one(Ledger, target).settings_with(rate=rate, grace_seconds=grace)
         name_account(settings.queue_url)

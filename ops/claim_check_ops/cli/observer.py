@@ -3,8 +3,6 @@
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from rich.console import Console
-
 from claim_check_ops.operations.dlq.queue import Observer
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.terminal import wrapped_command
@@ -16,4 +14,4 @@ class TerminalObserver(Observer):
             terminal.warn(line)
 
     def reading(self) -> AbstractContextManager[Callable[[str], object]]:
-        return terminal.progress(Console(stderr=True), "")
+        return terminal.progress()

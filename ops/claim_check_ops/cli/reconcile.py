@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
-from rich.console import Console
 lazy from rich.table import Table
 
 from claim_check.settings import ReconcilerSettings
@@ -115,7 +114,7 @@ def reconcile(
                 grace_seconds=grace,
                 keep_completed_seconds=None if keep_completed is None else int(keep_completed),
             )
-            with terminal.progress(Console(stderr=True), "Checking unfinished events") as show:
+            with terminal.progress("Checking unfinished events") as show:
                 report = compare(
                     discover(),
                     scope,

@@ -7,7 +7,6 @@ from itertools import compress
 from typing import Final
 
 import typer
-from rich.console import Console
 lazy from rich.table import Table
 
 from claim_check_ops.operations.dlq.pace import Limit
@@ -101,7 +100,7 @@ def _stayed_table(stayed: Sequence[Planned], verb: Verb) -> Table:
 
 @contextmanager
 def sending_progress(total: int) -> Iterator[OnProgress]:
-    with terminal.progress(Console(stderr=True), "") as show:
+    with terminal.progress() as show:
         sent = 0
 
         def update(step: str, messages: int, _: int) -> None:

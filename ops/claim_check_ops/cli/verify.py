@@ -4,7 +4,6 @@ from importlib.metadata import version
 from typing import Annotated, Final, cast
 
 import typer
-from rich.console import Console
 
 from claim_check.errors import ErrorCode
 from claim_check_ops.shell import terminal
@@ -68,7 +67,7 @@ def verify(
     command still cleans up, and the unfinished ones count as failed.
     """
     plan = plan_for(stack, other_subscribers=other_subscribers)
-    with exit_on_sigterm(), terminal.progress(Console(stderr=True), f"Waiting for test events in {stack}"):
+    with exit_on_sigterm(), terminal.progress(f"Waiting for test events in {stack}"):
         plan.run(timeout=timeout)
     _show(plan, as_json=as_json)
     if not plan.succeeded:

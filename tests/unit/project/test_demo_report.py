@@ -169,7 +169,7 @@ def test_progress_is_visible_without_a_terminal(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr("claim_check_ops.shell.terminal.time.monotonic", lambda: now[0])
     printed = io.StringIO()
     console = Console(force_terminal=False, width=40, file=printed)
-    with terminal.progress(console, "preparing") as show:
+    with terminal.progress("preparing", console) as show:
         show("too soon")
         now[0] += terminal.PROGRESS_SECONDS
         show("3/11 sending: [red]\x1b[2J")

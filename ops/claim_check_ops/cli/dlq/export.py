@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
 
 from claim_check_ops.cli.dlq.options import Identity, Queue
 from claim_check_ops.cli.targets import ConsumerOrIngestTarget, with_option_groups
@@ -62,7 +61,7 @@ def export(
     check_new(folder)
     with opened(target, queue, required=False) as dlq:
         sample, message = find_message(dlq, identity)
-        with terminal.progress(Console(stderr=True), f"Exporting {format_size(message.payload_bytes)}"):
+        with terminal.progress(f"Exporting {format_size(message.payload_bytes)}"):
             written = export_message(dlq, message, folder)
         lines = list(_export_lines(message, written, folder))
         if sample.hidden or sample.at_limit:

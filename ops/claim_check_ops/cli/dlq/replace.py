@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Annotated, Any, Final, cast
 
 import typer
-from rich.console import Console
 lazy from rich.table import Table
 
 from claim_check_ops.cli.dlq.options import Identity, Queue
@@ -135,7 +134,7 @@ def replace_(
             for warning in warnings:  # before the upload, so that the operator can still interrupt it
                 terminal.warn(warning)
             try:
-                with terminal.progress(Console(stderr=True), "") as on_step:
+                with terminal.progress() as on_step:
                     result = replacement.run(settle_seconds=settle, on_step=on_step)
             except KeyboardInterrupt:
                 terminal.warn("The replacement may be unfinished. To finish it, run the same command again.")

@@ -32,7 +32,7 @@ PROGRAM = """
 import getpass
 from rich.console import Console
 from claim_check_ops.shell import terminal
-with terminal.progress(Console(stderr=True), "") as show:
+with terminal.progress() as show:
     show("Working " + "\\u65e5\\t" * 50)
     open("continue").read()
     {}
