@@ -90,8 +90,7 @@ def send(
     ] = None,
     function: Annotated[str | None, typer.Option(help="Select the pipeline by one of its Lambda functions.")] = None,
     queue_url: Annotated[
-        str | None,
-        typer.Option(help="Select the destination by its queue URL, or by the ARN of a topic or event bus."),
+        str | None, typer.Option(help="Select the destination by its queue URL, or by the ARN of a topic or event bus.")
     ] = None,
     bucket: Annotated[
         str | None,

@@ -106,11 +106,7 @@ def worker(
         # Powertools' Tracer would read a stream that a traced function returns, and copy the payload into the trace.
         os.environ.setdefault("POWERTOOLS_TRACER_CAPTURE_RESPONSE", "false")
         make_worker = partial(
-            wiring.worker,
-            settings,
-            visibility_seconds=visibility,
-            time_limit_seconds=time_limit,
-            grace_seconds=grace,
+            wiring.worker, settings, visibility_seconds=visibility, time_limit_seconds=time_limit, grace_seconds=grace
         )
         if processes > 1:
             raise typer.Exit(in_processes(processes, lambda beat: make_worker(alive=beat), alive, grace=grace))

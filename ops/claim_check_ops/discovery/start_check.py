@@ -168,11 +168,7 @@ def _logged(function: DeployedFunction, *, since: float) -> list[dict[str, Any]]
     pages = (
         aws.client("logs")
         .get_paginator("filter_log_events")
-        .paginate(
-            logGroupName=function.logs,
-            filterPattern=_LOG_PATTERN,
-            startTime=int(1000 * since),
-        )
+        .paginate(logGroupName=function.logs, filterPattern=_LOG_PATTERN, startTime=int(1000 * since))
     )
     return [_fields(event["message"]) for page in islice(pages, _LOG_PAGES) for event in page["events"]]
 

@@ -21,13 +21,7 @@ from claim_check.spec.tables import is_database_url
 from claim_check_ops.discovery.catalog import Catalog, Target, one_name
 from claim_check_ops.discovery.components import CONSUMER_VARIABLE, Consumer, Outbox, PayloadUser, Reconciler
 from claim_check_ops.discovery.former_retention import SHORTEST_PLAN_SECONDS, former_retention_of
-from claim_check_ops.discovery.inventory import (
-    DeploymentNotFound,
-    Inventory,
-    NoDeployment,
-    unreadable,
-    why_unreadable,
-)
+from claim_check_ops.discovery.inventory import DeploymentNotFound, Inventory, NoDeployment, unreadable, why_unreadable
 from claim_check_ops.shell.suggestions import suggest
 
 MAX_SAMPLES: Final = 20

@@ -53,11 +53,7 @@ def _candidates(work: Workload) -> Iterator[Limit]:
     quotas = AWS["quotas"]
     function = work.batch_size / work.invocation_seconds(work.batch_size)
     setting = concurrency_setting(max(math.ceil(work.rate / function), 2 * MAX_CONCURRENCY))
-    yield Limit(
-        name="pipeline concurrency",
-        rate=MAX_CONCURRENCY * function,
-        fix=setting,
-    )
+    yield Limit(name="pipeline concurrency", rate=MAX_CONCURRENCY * function, fix=setting)
     yield Limit(
         name="account's Lambda quota",
         rate=quotas["concurrent Lambda executions"] * function / work.consumers,
@@ -76,17 +72,9 @@ def _candidates(work: Workload) -> Iterator[Limit]:
     if work.in_s3:
         written = quotas["S3 PUT to a partition"] / units.puts(work)
         read = quotas["S3 GET from a partition"] / (work.consumers * units.gets(work))
-        yield Limit(
-            name="new S3 bucket",
-            rate=min(written, read),
-            fix="ramp up gradually",
-        )
+        yield Limit(name="new S3 bucket", rate=min(written, read), fix="ramp up gradually")
     if work.groups:
-        yield Limit(
-            name="FIFO message groups",
-            rate=work.groups / work.invocation_seconds(1),
-            fix="use more groups",
-        )
+        yield Limit(name="FIFO message groups", rate=work.groups / work.invocation_seconds(1), fix="use more groups")
 
 
 def warnings(work: Workload) -> list[str]:

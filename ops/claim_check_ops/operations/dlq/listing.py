@@ -65,13 +65,7 @@ class Listing(NamedTuple):
 
 
 def list_messages(
-    dlq: DeadLetterQueue,
-    selection: Selection,
-    limit: int | None,
-    *,
-    each: bool,
-    check_payloads: bool,
-    reveal: bool,
+    dlq: DeadLetterQueue, selection: Selection, limit: int | None, *, each: bool, check_payloads: bool, reveal: bool
 ) -> Listing:
     """Read up to ``limit`` messages, and group the selected ones.
 

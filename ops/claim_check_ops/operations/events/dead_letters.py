@@ -6,11 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from claim_check.dead_letters.messages import DeadLetterReason
-from claim_check.errors import (
-    WAITING,
-    ErrorCode,
-    PermanentError,
-)
+from claim_check.errors import WAITING, ErrorCode, PermanentError
 from claim_check.inbox import InboxRow, Status
 from claim_check.inbox.rows import PAUSED, WAITED_TOO_OFTEN
 from claim_check.messages.delivery import Delivery

@@ -12,11 +12,7 @@ from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.dead_letters.messages import dead_letter_reason
 from claim_check.drops.file_rows import KnownFile, read_files
 from claim_check.drops.notifications import files_in
-from claim_check.errors import (
-    PermanentError,
-    ReadRefused,
-    Unavailable,
-)
+from claim_check.errors import PermanentError, ReadRefused, Unavailable
 from claim_check.foreign.extended_client import is_envelope
 from claim_check.foreign.reading import for_decoder, recorded_translator, without_record
 from claim_check.inbox import InboxReader, InboxRow, Status

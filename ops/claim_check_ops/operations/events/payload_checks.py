@@ -5,12 +5,7 @@ from functools import partial
 from typing import Literal
 
 from claim_check.aws.failures import key_fix
-from claim_check.errors import (
-    AccessDenied,
-    ErrorCode,
-    Unavailable,
-    UntrustedReference,
-)
+from claim_check.errors import AccessDenied, ErrorCode, Unavailable, UntrustedReference
 from claim_check.messages.payload_kinds import Claim, UnverifiedClaim, required_etag
 from claim_check.payloads.decompression import holds_compressed, is_senders_gzip, payload_length, payload_sha256
 from claim_check.payloads.objects import ObjectStore, StoredObject

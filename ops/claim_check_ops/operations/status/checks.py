@@ -100,8 +100,7 @@ def failed_invocations(metrics: Metrics, function: str) -> Iterator[Finding]:
 def loop_stopped_by_lambda(metrics: Metrics, function: str) -> Iterator[Finding]:
     if dropped := sum(metrics.dropped_invocations[function]):
         yield Finding(
-            f"the handler triggers itself: Lambda stopped {counted(round(dropped), 'invocation')}",
-            read_log(function),
+            f"the handler triggers itself: Lambda stopped {counted(round(dropped), 'invocation')}", read_log(function)
         )
 
 
@@ -167,8 +166,7 @@ def handler_triggers_itself(facts: QueueFacts) -> Iterator[Finding]:
     threshold = max(_LOOP_MESSAGES, _LOOP_SHARE * sum(facts.metrics.deleted))
     if facts.waiting and triggered >= threshold:
         yield Finding(
-            f"the handler triggers itself: it published to its own queue for {triggered:,.0f} messages",
-            _own_log(facts),
+            f"the handler triggers itself: it published to its own queue for {triggered:,.0f} messages", _own_log(facts)
         )
 
 
@@ -299,8 +297,7 @@ def handler_hangs(facts: QueueFacts) -> Iterator[Finding]:
         return  # reported by `stuck_messages`
     if count := sum(_did_not_return(row) or row.is_overdue(facts.now) for row in facts.rows):
         yield Finding(
-            f"the handler hangs or crashes on {counted(count, 'message')}",
-            facts.functions.suggest("inbox list"),
+            f"the handler hangs or crashes on {counted(count, 'message')}", facts.functions.suggest("inbox list")
         )
 
 
@@ -458,11 +455,7 @@ def expired_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
         events = counted(count, "dead-lettered event was", "dead-lettered events were")
         fate = "expired or moved to an archive" if facts.archived is None else "expired from the dead-letter queue"
         command = f"find --before {iso(facts.now - facts.dlq.retention_seconds + 1)}"
-        yield Finding(
-            f"{events} never processed, and {fate}",
-            facts.functions.suggest(command),
-            severity="note",
-        )
+        yield Finding(f"{events} never processed, and {fate}", facts.functions.suggest(command), severity="note")
 
 
 def _messages_are(count: int) -> str:

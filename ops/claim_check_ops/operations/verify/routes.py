@@ -138,10 +138,7 @@ class TopicTest:
         event = self._route.event
         published = producer_with(replace(consumer.publishing, queue_url=self._topic), new_identity()).publish(event)
         sent = SentEvent(
-            tenant_id=event.tenant_id,
-            idempotency_key=published.idempotency_key,
-            payload=published.payload,
-            shared=True,
+            tenant_id=event.tenant_id, idempotency_key=published.idempotency_key, payload=published.payload, shared=True
         )
         yield from consumer.follow(sent)
 
