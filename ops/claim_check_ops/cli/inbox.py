@@ -330,7 +330,7 @@ def rerun(
     queue. A partial load resumes after its last committed item.
 
     After you restore a database from a backup, --from processes the events that the backup lacks. Follow "Restore a
-    database" in docs/operate/recovery.md, and don't erase or delete any events until then, or they could come back.
+    database" in docs/operate/recovery.md. Don't erase or delete events before its last step, or they could come back.
 
     One message is sent first, as a test. On a FIFO queue, each message joins the end of its message group. To continue
     after an interruption, run the same command again. Unless you pass both --id and --tenant, the whole inbox is read.
