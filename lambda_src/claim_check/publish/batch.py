@@ -15,12 +15,17 @@ from typing import Final
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, PublishError
 from claim_check.messages.event import Event
-from claim_check.messages.payload_kinds import Inline, SentInline
-from claim_check.payloads.source import Step
+from claim_check.messages.payload_kinds import Claim, Inline, SentInline
+from claim_check.payloads import source as payload_source
+from claim_check.payloads.handover import failure_of
+from claim_check.payloads.sections import Section
+from claim_check.payloads.source import PayloadSource, Readable, Step
+from claim_check.payloads.watched_files import WatchedFile
 from claim_check.publish import batching, windows
 from claim_check.publish.kept_ids import keep_id
 from claim_check.publish.parallel import ParallelCalls
-from claim_check.publish.preparation import Draft, Preparation, Prepared
+from claim_check.publish.preparation import CLAIM_SLACK_BYTES, SMALL_BYTES, Draft, Preparation, Prepared
+from claim_check.publish.reused_files import require_own_content
 from claim_check.publish.sender import IdOrError, Published, Sender, Unpublished
 from claim_check.spec.limits import KIB
 
@@ -35,6 +40,9 @@ _KEPT_BODY_LENGTH: Final = KIB
 
 type OnBatchProgress = Callable[[int, Step, int, int], object]
 """A `claim_check.payloads.source.OnProgress` callback with the event's index as an extra first argument."""
+
+type _Entry = tuple[Draft, Readable | ClaimCheckError]
+"""A draft and its payload. A generator's is a *snapshot* from the time of the ``yield``, or the error of taking it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,25 +110,25 @@ class Batch:
     def _publish_window(
         self, window: windows.Window, trace_header: str | None, on_progress: OnBatchProgress | None
     ) -> None:
-        drafts: dict[int, Draft] = {}
+        entries: dict[int, _Entry] = {}
         for index, (event, payload) in enumerate(window, start=len(self._results)):
             try:
                 progress = on_progress and partial(on_progress, index)
-                drafts[index] = self._preparation.draft(event, trace_header, progress, index=index, snapshot=payload)
+                entries[index] = self._preparation.draft(event, trace_header, progress, index=index), payload
             except ClaimCheckError as error:
                 self._record_failure(index, event, event.message_id, error)
-        items = [batching.Item(index, 0, draft.group_id if self._fifo else None) for index, draft in drafts.items()]
+        items = [batching.Item(draft.index, 0, draft.group_id if self._fifo else None) for draft, _ in entries.values()]
         for round_items in batching.rounds(items):
-            self._publish_round([drafts[item.index] for item in round_items])
+            self._publish_round([entries[item.index] for item in round_items])
 
-    def _publish_round(self, drafts: Sequence[Draft]) -> None:
+    def _publish_round(self, entries: Sequence[_Entry]) -> None:
         """Publish at most one event from each FIFO message group. Each wave is sent while the next is prepared."""
         free = []
-        for draft in drafts:
+        for draft, payload in entries:
             if self._fifo and draft.group_id in self._stopped_groups:
                 self._fail(draft, _overtaken(draft))
             else:
-                free.append(draft)
+                free.append((draft, payload))
         waves = list(batched(free, WAVE))
         sending: deque[_Wave] = deque()
         for number, wave in enumerate(waves, 1):
@@ -130,11 +138,37 @@ class Batch:
         for sent in sending:
             self._settle(sent)
 
-    def _send_wave(self, drafts: Sequence[Draft], *, last: bool) -> _Wave:
-        outcomes = list(zip(drafts, self._preparation.prepare_all(drafts, self._threads), strict=True))
+    def _send_wave(self, entries: Sequence[_Entry], *, last: bool) -> _Wave:
+        outcomes = [(draft, outcome) for (draft, _), outcome in zip(entries, self._prepare_all(entries), strict=True)]
         refused = [(draft, outcome) for draft, outcome in outcomes if not isinstance(outcome, Prepared)]
         prepared = [outcome for _, outcome in outcomes if isinstance(outcome, Prepared)]
         return _Wave(refused, self._threads.start(self._sender.send, self._calls(prepared), wait=last))
+
+    def _prepare_all(self, entries: Sequence[_Entry]) -> list[Prepared | ClaimCheckError]:
+        """Return each entry's message or error, in order. Small inline ones aren't worth handing to a thread."""
+        small = [self._prepare_small(draft, payload) for draft, payload in entries]
+        left = [entry for entry, prepared in zip(entries, small, strict=True) if prepared is None]
+        others = iter(self._threads.map(self._prepare, left))
+        return [prepared or next(others) for prepared in small]
+
+    def _prepare_small(self, draft: Draft, payload: Readable | ClaimCheckError) -> Prepared | None:
+        if not isinstance(payload, bytes) or len(payload) > min(SMALL_BYTES, self._preparation.max_payload_bytes):
+            return None
+        return self._preparation.prepare_inline(draft, payload_source.of_bytes(payload))
+
+    def _prepare(self, entry: _Entry) -> Prepared | ClaimCheckError:
+        draft, payload = entry
+        if isinstance(payload, ClaimCheckError):
+            return payload
+        try:
+            if payload is draft.event.payload:  # a snapshot was checked when it was taken
+                require_own_content(draft.event)
+            with self._preparation.open_payload(draft, payload) as source:
+                if not _is_intact_snapshot(payload, source):
+                    self._preparation.warn_of_changed_file(draft.event)
+                return self._preparation.prepare_inline(draft, source) or self._preparation.prepare_claim(draft, source)
+        except Exception as error:  # noqa: BLE001 - one event's failure must not stop the others
+            return failure_of(error)
 
     def _settle(self, wave: _Wave) -> None:
         failed = wave.refused
@@ -170,10 +204,26 @@ class Batch:
             sizes = [self._preparation.size(message) for message in ten]
             chosen = []
             if sum(sizes) > self._limits.size:
-                chosen = batching.to_offload(sizes, list(map(self._preparation.size_in_s3, ten)), self._limits)
-            fitting += [self._preparation.offload(one) if index in chosen else one for index, one in enumerate(ten)]
+                chosen = batching.to_offload(sizes, list(map(self._size_in_s3, ten)), self._limits)
+            fitting += [self._offload(one) if index in chosen else one for index, one in enumerate(ten)]
         items = [batching.Item(index, self._preparation.size(message)) for index, message in enumerate(fitting)]
         return [[fitting[item.index] for item in call] for call in batching.pack(items, self._limits)]
+
+    def _size_in_s3(self, prepared: Prepared) -> int | None:
+        """Return the size that a message could have with its payload in S3, or None if the payload is already there."""
+        if isinstance(prepared.payload, Claim):
+            return None
+        claim = self._preparation.expected_claim(prepared.draft, prepared.payload.content_length)
+        return self._preparation.size(self._preparation.build_message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
+
+    def _offload(self, prepared: Prepared) -> Prepared:
+        """Move an inline payload to S3, so that more messages fit in one request. If that fails, it stays inline."""
+        if isinstance(prepared.payload, Claim):
+            return prepared
+        try:
+            return self._preparation.prepare_claim(prepared.draft, payload_source.of_bytes(prepared.payload.content))
+        except ClaimCheckError:
+            return prepared
 
 
 def batch_error(results: Sequence[Published | Unpublished]) -> PublishError:
@@ -188,6 +238,13 @@ def batch_error(results: Sequence[Published | Unpublished]) -> PublishError:
     error.results = results
     error.__cause__ = first
     return error
+
+
+def _is_intact_snapshot(payload: Readable, source: PayloadSource) -> bool:
+    """Return whether the payload is a generator's snapshot, and ``source`` still has the content that it had then."""
+    if isinstance(payload, WatchedFile):  # a path, with the size and hash that its file had
+        return source.content_length == payload.length  # opening the source has verified these bytes
+    return isinstance(payload, Section)  # a fixed range of an open file
 
 
 def _without_long_body(result: Published) -> Published:

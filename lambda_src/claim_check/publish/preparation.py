@@ -2,18 +2,16 @@
 
 `Preparation.draft` assigns the event's IDs, without any I/O. `Preparation.prepare` then reads and hashes the payload.
 Small JSON goes inline. Anything else is uploaded to S3, and the message carries its claim.
-
-A ``wire_format`` other than ``claim-check`` is an option for consumers that use Amazon's Extended Client Libraries.
 """
 
-import codecs
 import re
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Final, cast
+from typing import Final
 
-from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
+from claim_check.errors import InvalidEvent, PublishError
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_event_bus, is_fifo
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode
@@ -21,13 +19,10 @@ from claim_check.messages.event import AcceptedEvent, Event, has_encoded_json
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.payloads import source as payload_source
 from claim_check.payloads.handover import failure_of
-from claim_check.payloads.sections import Section
 from claim_check.payloads.source import OnProgress, PayloadSource, Readable
-from claim_check.payloads.watched_files import WatchedFile
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.private_apis.credential_errors import credential_errors_as
 from claim_check.publish.kept_ids import take_kept_id
-from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.reused_files import file_has_changed, require_own_content
 from claim_check.runtime import Runtime, published_to
 from claim_check.settings import ProducerSettings
@@ -40,7 +35,7 @@ from claim_check.spec.wire_format import (
     ordinary_domain_ref,
 )
 from claim_check.telemetry import span, trace_context
-lazy from claim_check.foreign import extended_client
+lazy from claim_check.publish.extended_client_format import ExtendedClientFormat
 
 SMALL_BYTES: Final = 16 * KIB
 """The largest inline payload that a batch prepares on the calling thread."""
@@ -60,15 +55,10 @@ _TRACE_HEADER: Final = re.compile("Root=[!-~]{1,1000}", re.ASCII)  # X-Ray's for
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
-    """An event whose IDs are assigned, but whose payload isn't stored yet.
+    """An event whose IDs are assigned, but whose payload isn't stored yet."""
 
-    ``index`` is its position in a batch. ``payload`` is the event's own, unless a generator yielded the event. In that
-    case, it's a snapshot from the time of the ``yield``, or the error that prevented one.
-    """
-
-    index: int
+    index: int  # its position in a batch
     event: Event
-    payload: Readable | ClaimCheckError = field(repr=False)
     message_id: str
     idempotency_key: str
     published_at: datetime
@@ -89,6 +79,20 @@ class Prepared:
     draft: Draft = field(repr=False)
 
 
+class _OwnFormat:
+    """The default *wire format*, in which a message's body is the envelope as JSON."""
+
+    def encode(self, envelope: Envelope) -> tuple[str, dict[str, MessageAttribute]]:
+        """Return the message's body, and any attributes that the format needs."""
+        return encode(envelope), {}
+
+    def can_inline(self, _text: str) -> bool:
+        return True
+
+    def for_upload(self, source: PayloadSource) -> PayloadSource:
+        return source
+
+
 class Preparation:
     """Builds one producer's messages."""
 
@@ -100,15 +104,12 @@ class Preparation:
         self._settings = settings
         self._writer = writer
         self._runtime = runtime
+        self._format: _OwnFormat | ExtendedClientFormat = _OwnFormat()
+        if settings.wire_format != "claim-check":  # for consumers that use Amazon's Extended Client Libraries
+            self._format = ExtendedClientFormat(legacy=settings.wire_format == "extended-client-legacy")
 
     def draft(
-        self,
-        event: Event,
-        trace_header: str | None = None,
-        on_progress: OnProgress | None = None,
-        *,
-        index: int = 0,
-        snapshot: Readable | ClaimCheckError | None = None,
+        self, event: Event, trace_header: str | None = None, on_progress: OnProgress | None = None, *, index: int = 0
     ) -> Draft:
         """Assign an event's IDs and message group. Raise `InvalidEvent` if the destination can't accept the event."""
         if self.fifo and event.group_id is None:
@@ -131,7 +132,6 @@ class Preparation:
         return Draft(
             index=index,
             event=event,
-            payload=event.payload if snapshot is None else snapshot,
             message_id=message_id,
             idempotency_key=event.idempotency_key or message_id,
             published_at=datetime.fromtimestamp(self._runtime.now(), UTC),
@@ -154,49 +154,42 @@ class Preparation:
         The outbox passes ``may_upload``, which is called if the payload needs S3. If it returns False, nothing is
         uploaded, and the message must never be sent.
         """
-        payload = cast("Readable", draft.payload)  # `_prepare_in_batch` filters out errors
         try:
-            if payload is draft.event.payload:  # a snapshot was checked when it was taken
-                require_own_content(draft.event)  # raises if the caller has reused the file for another event
-            with payload_source.opened(  # checks the size, and computes the SHA-256
-                payload,
-                max_bytes=self.max_payload_bytes,
-                part_size=self._writer.part_size,
-                on_progress=draft.on_progress,
-            ) as source:
-                if not _is_intact_snapshot(payload, source):
-                    self.warn_of_changed_file(draft.event)
-                if inline := self._prepare_inline(draft, source):
+            require_own_content(draft.event)  # raises if the caller has reused the file for another event
+            with self.open_payload(draft, draft.event.payload) as source:
+                self.warn_of_changed_file(draft.event)
+                if inline := self.prepare_inline(draft, source):
                     return inline
                 if may_upload is not None and not may_upload():
-                    return self.build_message(draft, self._expected_claim(draft, source.content_length, source.sha256))
-                return self._prepare_claim(draft, source)
-        except ClaimCheckError:
-            raise
-        except Exception as error:  # reading the caller's file object can raise anything
-            raise failure_of(error) from error
+                    return self.build_message(draft, self.expected_claim(draft, source.content_length, source.sha256))
+                return self.prepare_claim(draft, source)
+        except Exception as error:  # noqa: BLE001 - reading the caller's file object can raise anything
+            failure = failure_of(error)  # wraps any other type in a `PublishError`, and sets its cause
+        raise failure
 
-    def _prepare_inline(self, draft: Draft, source: PayloadSource) -> Prepared | None:
+    def open_payload(self, draft: Draft, payload: Readable) -> AbstractContextManager[PayloadSource]:
+        """Open a payload for reading. This checks its size, and computes its SHA-256."""
+        return payload_source.opened(
+            payload, max_bytes=self.max_payload_bytes, part_size=self._writer.part_size, on_progress=draft.on_progress
+        )
+
+    def prepare_inline(self, draft: Draft, source: PayloadSource) -> Prepared | None:
         """Build a message that carries its payload, or return None if the payload has to go to S3."""
         if draft.event.sensitive or self._settings.inline == "never":
             return None
         is_json = has_encoded_json(draft.event)  # what `Event.json` encoded doesn't have to be parsed again
         text = payload_source.json_text(source, draft.event.content_type, self._inline_limit, is_json=is_json)
-        if text is None:  # it's too long, or it isn't JSON
-            return None
-        if self._settings.wire_format != "claim-check" and not extended_client.fits_inline(text):
+        if text is None or not self._format.can_inline(text):  # None means that it's too long, or isn't JSON
             return None
         prepared = self.build_message(draft, Inline(content_type=draft.event.content_type, body=text))
         return prepared if self.size(prepared) <= self._inline_limit else None
 
-    def _prepare_claim(self, draft: Draft, source: PayloadSource) -> Prepared:
+    def prepare_claim(self, draft: Draft, source: PayloadSource) -> Prepared:
         """Upload a payload, and build a message with its claim."""
         # Check the size first, so that a message that can't be sent leaves no object behind.
-        expected = self.build_message(draft, self._expected_claim(draft, source.content_length))
+        expected = self.build_message(draft, self.expected_claim(draft, source.content_length))
         self.check_size(expected, CLAIM_SLACK_BYTES)
-        if self._settings.wire_format != "claim-check":  # those clients read the object as plain text
-            _require_utf8(source)
-            source = replace(source, compressible=False)
+        source = self._format.for_upload(source)
         self._runtime.telemetry.log("debug", "storing the payload", messageId=draft.message_id)
         with span("put_payload"), credential_errors_as(PublishError):
             claim = self._writer.put(
@@ -225,33 +218,27 @@ class Preparation:
             domain_ref=_domain_ref_of(event),
             payload=payload,
         )
-        wire_format = self._settings.wire_format
-        of_format: dict[str, MessageAttribute] = {}
-        if wire_format == "claim-check":
-            body = encode(envelope)
-        else:
-            body, of_format = extended_client.encode(envelope, legacy=wire_format == "extended-client-legacy")
+        body, format_attributes = self._format.encode(envelope)
         strings = {ATTRIBUTE_EVENT_TYPE: event.event_type, ATTRIBUTE_TENANT_ID: event.tenant_id, **event.attributes}
         # SQS allows ten attributes. One stays free for a dead-letter reason, and tracing gets any that are left.
-        spare = SQS_MAX_ATTRIBUTES - 1 - len(strings) - len(of_format)
+        spare = SQS_MAX_ATTRIBUTES - 1 - len(strings) - len(format_attributes)
         strings.update(list(draft.trace_context.items())[:spare])
         attributes = {name: MessageAttribute(data_type="String", value=value) for name, value in strings.items()}
         message = OutgoingMessage(
             body=body,
-            attributes=attributes | of_format,
+            attributes=attributes | format_attributes,
             group_id=draft.group_id,
             deduplication_id=envelope.deduplication_id if self.fifo else None,
             trace_header=draft.trace_header,
         )
         return Prepared(envelope=envelope, payload=payload, message=message, size=message.size, draft=draft)
 
-    # --- Checks. Skip from here on a first reading --------------------------------------------------------------------
-
     def size(self, prepared: Prepared) -> int:
         """Return a message's size in bytes, including the space reserved for a tracer's attributes."""
         return prepared.size + DEFAULT_RESERVE_BYTES
 
     def check_size(self, prepared: Prepared, slack: int = 0) -> None:
+        """Raise `InvalidEvent` unless a message still fits after it has grown by ``slack`` bytes."""
         size = self.size(prepared) + slack
         if size > self._settings.max_message_bytes:
             raise InvalidEvent(
@@ -261,7 +248,7 @@ class Preparation:
                 fix="move attributes and domain_ref into the payload",
             )
 
-    def _expected_claim(self, draft: Draft, content_length: int, sha256: str = "0" * 64) -> Claim:
+    def expected_claim(self, draft: Draft, content_length: int, sha256: str = "0" * 64) -> Claim:
         """Build the claim of a payload that isn't stored. The real one is up to `CLAIM_SLACK_BYTES` longer."""
         key = object_keys.object_key(
             tenant_id=draft.event.tenant_id,
@@ -282,71 +269,9 @@ class Preparation:
         if file_has_changed(event):
             self._runtime.telemetry.log("warning", _CHANGED_FILE, messageId=event.message_id)
 
-    # --- For `Producer.publish_batch` ---------------------------------------------------------------------------------
-
-    def prepare_all(self, drafts: Sequence[Draft], threads: ParallelCalls) -> list[Prepared | ClaimCheckError]:
-        """Return each draft's message or error, in order. Small inline ones aren't worth handing to ``threads``."""
-        small = [self._prepare_small(draft) for draft in drafts]
-        left = [draft for draft, prepared in zip(drafts, small, strict=True) if prepared is None]
-        others = iter(threads.map(self._prepare_in_batch, left))
-        return [prepared or next(others) for prepared in small]
-
-    def _prepare_small(self, draft: Draft) -> Prepared | None:
-        payload = draft.payload
-        if not isinstance(payload, bytes) or len(payload) > min(SMALL_BYTES, self.max_payload_bytes):
-            return None
-        return self._prepare_inline(draft, payload_source.of_bytes(payload))
-
-    def _prepare_in_batch(self, draft: Draft) -> Prepared | ClaimCheckError:
-        try:
-            return draft.payload if isinstance(draft.payload, ClaimCheckError) else self.prepare(draft)
-        except ClaimCheckError as error:  # one event's failure must not stop the others
-            return error
-
-    def size_in_s3(self, prepared: Prepared) -> int | None:
-        """Return the size that a message could have with its payload in S3, or None if the payload is already there."""
-        if isinstance(prepared.payload, Claim):
-            return None
-        claim = self._expected_claim(prepared.draft, prepared.payload.content_length)
-        return self.size(self.build_message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
-
-    def offload(self, prepared: Prepared) -> Prepared:
-        """Move an inline payload to S3, so that more messages fit in one request. If that fails, it stays inline."""
-        if isinstance(prepared.payload, Claim):
-            return prepared
-        try:
-            return self._prepare_claim(prepared.draft, payload_source.of_bytes(prepared.payload.content))
-        except ClaimCheckError:
-            return prepared
-
-
-def _is_intact_snapshot(payload: Readable, source: PayloadSource) -> bool:
-    """Return whether the payload is a generator's snapshot, and ``source`` still has the content that it had then."""
-    if isinstance(payload, WatchedFile):  # a path, with the size and hash that its file had
-        return source.content_length == payload.length  # opening the source has verified these bytes
-    return isinstance(payload, Section)  # a fixed range of an open file
-
 
 def _domain_ref_of(event: Event) -> dict[str, str | int]:
     """Copy an event's ``domain_ref``. An application's event must not pass for one of the library's webhook events."""
     if isinstance(event, AcceptedEvent):  # the library built it from a message that it received
         return dict(event.domain_ref)
     return ordinary_domain_ref(event.message_id, event.idempotency_key, event.domain_ref)
-
-
-def _require_utf8(source: PayloadSource) -> None:
-    """Raise `InvalidEvent` unless a payload is UTF-8, as Extended Clients require. This takes constant memory."""
-    decoder = codecs.getincrementaldecoder("utf-8")()
-    body = source.body()
-    pieces = [body] if isinstance(body, bytes) else iter(lambda: body.read(256 * KIB), b"")
-    try:
-        for piece in pieces:
-            decoder.decode(piece)
-        decoder.decode(b"", final=True)
-    except UnicodeDecodeError:
-        raise InvalidEvent(
-            "payload",
-            "not UTF-8 text, and the wire format is the Extended Client's",
-            limit="text: those clients decode every payload as UTF-8, and fail on anything else",
-            fix="encode it (base64), or publish it in the wire format claim-check",
-        ) from None
