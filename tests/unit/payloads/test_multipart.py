@@ -484,7 +484,7 @@ def test_ctrl_c_stops_parts_in_flight_and_aborts_the_upload(monkeypatch) -> None
 
     setup, begun = Setup(parallel=2), threading.Event()
     setup.objects = Slow(setup.clock, setup.faults)
-    monkeypatch.setattr("claim_check.payloads.writer.wait", interrupted_wait)
+    monkeypatch.setattr("claim_check.payloads.multipart.wait", interrupted_wait)
     with pytest.raises(KeyboardInterrupt):
         setup.put()
     assert setup.calls[-1] == "abort_upload"
