@@ -20,7 +20,7 @@ from claim_check import Condition, ConsumeError, Event, InvalidSetting, Permanen
 from claim_check.dynamodb.client import DynamoDbItems, to_dynamodb
 from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.errors import CommitFailed
-from claim_check.handler.commit import MAX_CALLS
+from claim_check.handler.call_loop import MAX_CALLS
 from claim_check.testing import InMemoryOutbox, run, run_batch, run_ingest
 from claim_check.testing.clock import ManualClock
 from tests.support.harness import Fakes

@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from claim_check.handler.commit import SAME_ITEM
+from claim_check.handler.unit_of_work import SAME_ITEM
 from claim_check.messages.values import shown_name
 lazy from claim_check.dynamodb.writes import TableWrite
 

@@ -16,7 +16,6 @@ from typing import Final, NoReturn
 
 from claim_check.errors import ChecksumMismatch, ConsumeError, DeadlineExceeded, NoTurn, Unavailable
 from claim_check.handler.commit import (
-    MAX_CALLS,
     CommitUnavailable,
     Deadlock,
     LostRace,
@@ -30,6 +29,9 @@ from claim_check.runtime import Runtime, blocking_call
 from claim_check.spec.backoff import Backoff
 lazy from claim_check.sharing.permits import Permit
 lazy from claim_check.sharing.turns import Turn
+
+MAX_CALLS: Final = 20
+"""The most times that a handler is called in one attempt if it keeps losing races."""
 
 _LOSSES_BEFORE_TURN: Final = 3
 """A process has only one turn, so small groups of rivals, such as one order's events, are faster without it."""

@@ -1,21 +1,28 @@
 """Retries a commit until the database responds, and defines the errors that a commit can end in.
 
 A request that timed out may still have committed. Repeating it is safe, because every commit requires the inbox row to
-be ``IN_PROGRESS`` with the attempt's token. After one success, that's no longer true, so nothing is written twice.
+be ``IN_PROGRESS`` with the attempt's token, and a success changes one of the two. The final commit sets the row to
+``COMPLETED``. A batch of a load leaves it ``IN_PROGRESS``, but appends its position to the token.
 
-What follows a failure depends on its error:
+What follows a failure depends on its error. An indented error is a subclass, and *refunded* means that the attempt
+doesn't count toward ``max_attempts``::
 
-- `Unavailable`, such as throttling or a lost response: `commit` repeats the request, without calling the handler again.
-- `TransactionConflict` or `LostRace`: the handler's data may be stale, so `CallLoop` calls the handler again.
-- `CommitFailed`: the attempt fails. If the error is ``refunded``, the attempt doesn't count toward ``max_attempts``.
-- `LostLease`: another delivery has taken over the event, and this one stops.
+    Unavailable                  `commit` repeats the request, without calling the handler again
+    LostRace                     `CallLoop` calls the handler again, because its data may be stale
+    LostLease                    This delivery stops, because another one has taken over the event
+    CommitFailed                 The attempt fails
+        CommitUnavailable        The attempt fails, and is refunded
+            TransactionConflict  `CallLoop` calls the handler again, as for `LostRace`, but in PostgreSQL
+                Deadlock         The same
+        ItemChanged              The attempt fails, after `CallLoop` has lost too many races
+        Outraced                 The attempt fails, and is refunded
+            NoTimeAfterRace      The same
 """
 
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, LostLease, TransactionLimit, Unavailable
-from claim_check.payloads.room import StartOver
+from claim_check.errors import CommitFailed, ConsumeError, TransactionLimit, Unavailable
 from claim_check.runtime import Deadline, Runtime, blocking_call
 from claim_check.spec.backoff import Backoff
 from claim_check.telemetry import span
@@ -86,15 +93,6 @@ class CommitUnavailable(CommitFailed):
     refunded = True
 
 
-# --- Errors that the stores and `CallLoop` share. Skip from here on a first reading -----------------------------------
-
-MAX_CALLS: Final = 20
-"""The most times that a handler is called in one attempt if it keeps losing races."""
-
-SAME_ITEM: Final = "writes with different keys are to the same item"
-"""Text in a `CommitFailed`. A load that finds it splits its batch, so that the later write overwrites the earlier."""
-
-
 class TransactionConflict(CommitUnavailable):
     """PostgreSQL rolled the transaction back, because another one changed the same rows."""
 
@@ -140,9 +138,3 @@ class NoTimeAfterRace(Outraced):
 
 class EmptyKey(TransactionLimit):
     """A key attribute is None or empty. When a file's rows are being loaded, this means that the file is invalid."""
-
-
-def is_interruption(error: BaseException) -> bool:
-    """Whether an error comes from the consumer or the infrastructure, rather than from the data being processed."""
-    is_refunded = isinstance(error, ConsumeError) and error.refunded
-    return is_refunded or isinstance(error, LostLease | DeadlineExceeded | StartOver)

@@ -30,12 +30,12 @@ from claim_check.errors import (
 )
 from claim_check.handler.call_loop import CallLoop
 from claim_check.handler.calling import synchronous
-from claim_check.handler.commit import SAME_ITEM, EmptyKey, LostRace, TransactionConflict, is_interruption
+from claim_check.handler.commit import EmptyKey, LostRace, TransactionConflict
 from claim_check.handler.loads.items import Batch, BatchSize, ItemSource, are_lines_of_payload, carries_data
 from claim_check.handler.loads.kept_state import Call, KeptState, Stop
 from claim_check.handler.loads.progress import SKIP_FIX, START_OVER
 from claim_check.handler.orms.outside_writes import watching_batch
-from claim_check.handler.unit_of_work import HandlerCall, UnitOfWork, unit_of
+from claim_check.handler.unit_of_work import SAME_ITEM, HandlerCall, UnitOfWork, is_interruption, unit_of
 from claim_check.inbox.rows import Position
 from claim_check.spec.stored_formats import current_digest
 
