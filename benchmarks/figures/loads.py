@@ -70,7 +70,9 @@ _METHOD: Final = (
     "Rows per second. Both sides verify the file, convert its cells, and commit their position with each batch."
 )
 _SKIPPING_TOPIC: Final = Topic(Section.LARGE_PAYLOADS, "Skipping bad rows in a load", "Savepoints", ours="`COPY`")
-_SKIPPING_METHOD: Final = "Rows per second for the two handlers in the [guide](guides/large-loads.md)."
+_SKIPPING_METHOD: Final = (
+    "Rows per second for the two handlers that [skip bad rows](reference/loads.md#skip-a-bad-item)."
+)
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
