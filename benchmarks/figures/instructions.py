@@ -148,7 +148,7 @@ def main(kind: str) -> None:
     """Run the steps for ``claims`` or for ``handlers``. Callgrind writes its counts at each call of ``getppid``."""
     gc.disable()
     # Callgrind is so slow that a consumer's watcher would wake during some messages, depending on the machine's load.
-    patch("claim_check.consume.batch._TICK_SECONDS", _TIMEOUT_SECONDS).start()
+    patch("claim_check.consume.watcher._TICK_SECONDS", _TIMEOUT_SECONDS).start()
     steps = _claim_steps() if kind == "claims" else _handler_steps()
     for step in steps * 2 * ROUNDS:  # Python specializes the code that runs often
         step()

@@ -31,6 +31,11 @@ _ABOUT_TO_TIME_OUT: Final = (
     "pipeline's timeout"
 )
 
+BESIDE_OVERDUE: Final = (
+    "an overdue handler is still running, so the next message runs beside it. Fix: set timeouts on the calls that the "
+    "handler makes, or remove batch_size, so that the handler has the process to itself"
+)
+
 _STARTED_LATE: Final = (
     "earlier messages of the batch used up this message's time; it will be redelivered. Fix: set the event source "
     "mapping's batch size to 1, or set a concurrency to process the batch on threads"

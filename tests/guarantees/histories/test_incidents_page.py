@@ -312,7 +312,7 @@ def test_incident_with_only_one_message_triggers_each_expected_alarm_within_its_
 @pytest.mark.parametrize("mode, app, cause, deadlines", in_both_modes(BUSY_INCIDENTS), ids=name_of)
 def test_incident_with_steady_traffic_triggers_each_expected_alarm(account, monkeypatch, app, cause, deadlines):
     if account.mode == THREADS:  # each throttled thread advances the one clock, so their order would change the minutes
-        monkeypatch.setattr("claim_check.consume.batch.ThreadPoolExecutor", HereAndNow)
+        monkeypatch.setattr("claim_check.consume.group_pool.ThreadPoolExecutor", HereAndNow)
     scene = Scene(account, monkeypatch, app)
     for pages in run(scene, cause, "one a minute", max(deadlines.values()), only=deadlines).values():
         assert [(one.alarm, one.minute) for one in pages] == list(deadlines.items())

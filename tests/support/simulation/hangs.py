@@ -3,7 +3,8 @@
 import threading
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 
-from claim_check.consume import batch
+from claim_check.consume import watcher
+from claim_check.spec.limits import STOP_SECONDS
 
 
 class Hangs:
@@ -20,8 +21,8 @@ class Hangs:
                 watchers.append(super().submit(*arguments, **options))
                 return watchers[-1]
 
-        monkeypatch.setattr(batch, "ThreadPoolExecutor", Pool)
-        monkeypatch.setattr(batch, "wait", self._wait)
+        monkeypatch.setattr(watcher, "ThreadPoolExecutor", Pool)
+        monkeypatch.setattr(watcher, "wait", self._wait)
 
     def hang(self, function):
         """Call this from a handler. It lets the other thread finish, and never returns."""
@@ -33,10 +34,10 @@ class Hangs:
         function.time_out()
 
     def _wait(self, futures, timeout):
-        if timeout <= batch.QUICK_SECONDS:
+        if timeout <= watcher.QUICK_SECONDS:
             return wait(futures, timeout)
         (handler,) = futures
         wait([handler, self._hanging], timeout, FIRST_COMPLETED)
         if self._hanging.done():
-            self._clock.advance(self._hanging.result().remaining_seconds() - batch.STOP_SECONDS / 2)
+            self._clock.advance(self._hanging.result().remaining_seconds() - STOP_SECONDS / 2)
         return wait(futures, 0)

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume import batch as consumer_module
+from claim_check.consume import group_pool
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import MalformedBatch
 from claim_check.handler.message import Message
@@ -85,7 +85,7 @@ def test_no_mutated_batch_produces_an_incorrect_batch_response(
     part: int,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(consumer_module, "ThreadPoolExecutor", HereAndNow)
+    monkeypatch.setattr(group_pool, "ThreadPoolExecutor", HereAndNow)
     begin = starts(fifo=fifo)
     answered = refused = stopped = 0
     for number in range(BATCHES // (2 * PARTS)):

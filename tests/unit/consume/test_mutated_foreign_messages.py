@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume import batch
+from claim_check.consume import group_pool
 from claim_check.errors import ErrorCode
 from claim_check.foreign import Decoder
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, from_lambda
@@ -85,7 +85,7 @@ def mutated(rng: random.Random, body: str, attributes: Attributes) -> tuple[str,
 def test_a_fuzzed_message_never_fails_a_valid_message_in_the_same_batch(
     *, fifo: bool, other_producers: bool, part: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
+    monkeypatch.setattr(group_pool, "ThreadPoolExecutor", HereAndNow)
     begin = starts_of_other_producers() if other_producers else starts()
     foreign = replace(FOREIGN, detect_formats=True) if other_producers else FOREIGN
     decoder = decode_shop if other_producers else None

@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 import pytest
 
 from claim_check import Event
-from claim_check.consume.batch import BESIDE_OVERDUE
+from claim_check.consume.timeouts import BESIDE_OVERDUE
 from claim_check.errors import ErrorCode, LostLease
 from claim_check.handler.commit import TransactionConflict
 from claim_check.messages.delivery import OutgoingMessage
@@ -92,7 +92,7 @@ def test_visibility_is_shortened_while_the_handler_runs_and_before_the_retry_del
 
 
 def test_a_quick_message_after_a_quick_one_makes_no_visibility_call(monkeypatch):
-    monkeypatch.setattr("claim_check.consume.batch.QUICK_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("claim_check.consume.watcher.QUICK_SECONDS", PATIENCE_SECONDS)
     world = Fakes()
     consumer = world.consumer(one_message=True, visibility_seconds=1080)
     for _ in range(3):
@@ -108,7 +108,7 @@ def test_quick_messages_wake_no_other_thread_until_the_next_tick(monkeypatch):
         def submit(self, function):
             submitted.append(function.__name__)
 
-    monkeypatch.setattr("claim_check.consume.batch.ThreadPoolExecutor", Pool)
+    monkeypatch.setattr("claim_check.consume.watcher.ThreadPoolExecutor", Pool)
     world = Fakes()
     consumer = world.consumer(one_message=True)
     for _ in range(3):
@@ -133,7 +133,7 @@ def test_the_visibility_of_an_unexpectedly_slow_message_is_shortened_while_it_ru
 
 @pytest.mark.parametrize("one_message", [True, False])
 def test_an_exit_after_a_quick_message_logs_its_line_and_shortens_the_visibility(monkeypatch, one_message):
-    monkeypatch.setattr("claim_check.consume.batch.QUICK_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("claim_check.consume.watcher.QUICK_SECONDS", PATIENCE_SECONDS)
     world = Fakes()
     exits = lambda message, _: message.message_id == "event-1" or sys.exit("canary")  # noqa: E731 - one line
     consumer = world.consumer(exits, one_message=one_message, visibility_seconds=1080)
@@ -189,7 +189,7 @@ class Hang:
 
     def watched(self, consumer):
         consumer._give_up_at = lambda _: 0
-        consumer._shorten_visibility = lambda *_: self._has_begun.wait(PATIENCE_SECONDS)
+        consumer._visibility.shorten = lambda *_: self._has_begun.wait(PATIENCE_SECONDS)
         return consumer
 
 
@@ -448,7 +448,7 @@ class Overdue:
         self.consumer = self.world.consumer(self.handle, concurrency=concurrency)
         self.world.send()
         self.world.deliver(run_out_of_time(self.consumer, self.gate))
-        monkeypatch.setattr("claim_check.consume.batch.wait", self.wait)
+        monkeypatch.setattr("claim_check.consume.group_pool.wait", self.wait)
 
     def handle(self, message, tx):
         if message.message_id == "event-1":
@@ -457,7 +457,7 @@ class Overdue:
         documents(message, tx)
 
     def wait(self, calls, timeout):
-        if calls is not self.consumer._overdue.get():
+        if calls is not self.consumer._pool._overdue.get():
             return futures.wait(calls, timeout)
         self.steps.append(f"wait {timeout:g} s")
         self.world.clock.advance(self.seconds)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume import batch
+from claim_check.consume import group_pool
 from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode, Unavailable
@@ -55,7 +55,7 @@ ENDINGS: dict[str, Handler] = {"succeeds": documents, "fails": failing, "wants t
 @pytest.fixture
 def no_pools(monkeypatch: pytest.MonkeyPatch) -> None:
     """The deliveries that follow a race start no threads."""
-    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
+    monkeypatch.setattr(group_pool, "ThreadPoolExecutor", HereAndNow)
 
 
 def worker(world: Fakes, sent: Sent, handler: Handler) -> Callable[[], None]:

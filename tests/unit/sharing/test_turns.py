@@ -5,7 +5,7 @@ from threading import Event
 
 import pytest
 
-from claim_check.consume import batch
+from claim_check.consume import group_pool
 from claim_check.handler.unit_of_work import unit_of
 from claim_check.runtime import Deadline
 from claim_check.sharing import turns
@@ -238,7 +238,7 @@ def test_a_handler_that_is_still_running_is_excused_if_it_lost_much_time(monkeyp
         assert hangs.wait(PATIENCE_SECONDS)
         return wait(running, timeout=0)
 
-    monkeypatch.setattr(batch, "wait", time_out_once_it_hangs)
+    monkeypatch.setattr(group_pool, "wait", time_out_once_it_hangs)
     try:
         row = row_of_late_message(monkeypatch, hang, last_wait=5, seconds=seconds)
         wait_for(lambda: row().state == state, f"the row is {state}")

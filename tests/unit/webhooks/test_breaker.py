@@ -8,7 +8,7 @@ from itertools import pairwise
 
 import pytest
 
-from claim_check.consume import batch
+from claim_check.consume import group_pool
 from claim_check.webhooks.endpoints import FAILURES
 from claim_check.webhooks.https import TIMEOUT, Answer
 from tests.support.effort import effort
@@ -26,7 +26,7 @@ STEP_SECONDS = 0.25
 
 @pytest.fixture
 def deliveries(monkeypatch):
-    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
+    monkeypatch.setattr(group_pool, "ThreadPoolExecutor", HereAndNow)
     endpoints = InMemoryEndpoints("https://a")
     endpoints.record_success(endpoints.rows["e-0"], "204", now=0)
     return Deliveries(monkeypatch, endpoints)
@@ -122,7 +122,7 @@ MAX_RECEIVE_COUNT = 1000
 
 def outage(monkeypatch, *, events, hours, answer):
     """Deliver events to an endpoint that is down at first, until the queue is empty."""
-    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
+    monkeypatch.setattr(group_pool, "ThreadPoolExecutor", HereAndNow)
     deliveries = Deliveries(monkeypatch, InMemoryEndpoints("https://shop"))
     world = deliveries.world
     deliveries.began = world.clock.now()

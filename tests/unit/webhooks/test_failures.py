@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.consume import batch
+from claim_check.consume import group_pool
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.messages.event import Event
 from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS
@@ -60,7 +60,7 @@ def fail_once(monkeypatch, owner, name, error):
     "failure, longest_wait", [(FAILED, 1), (Answer(TIMEOUT), 2 * OPEN_SECONDS), (Answer("429", 429), 2 * OPEN_SECONDS)]
 )
 def test_fifty_events_that_always_fail_do_not_delay_later_ones(deliveries, monkeypatch, failure, longest_wait):
-    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
+    monkeypatch.setattr(group_pool, "ThreadPoolExecutor", HereAndNow)
     deliveries.answers = lambda _: failure if sent(deliveries)[-1] == "bad" else ACCEPTED
     for _ in range(50):
         publish(deliveries, "bad")

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from claim_check.consume import batch
+from claim_check.consume import group_pool
 from claim_check.errors import ErrorCode
 from claim_check.spec.limits import DAY_SECONDS, SQS_MAX_RECEIVE_COUNT, WEBHOOK_DELAYS
 from claim_check.webhooks.breaker import MAX_PAUSE_SECONDS
@@ -29,7 +29,7 @@ DEFAULT_OVERRUN = 240
 @pytest.fixture(autouse=True)
 def _one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     """Thousands of consumers, each of which handles one message at a time, start no threads."""
-    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
+    monkeypatch.setattr(group_pool, "ThreadPoolExecutor", HereAndNow)
 
 
 def failing(monkeypatch: pytest.MonkeyPatch, events: int, answer: Answer = DOWN) -> Deliveries:
