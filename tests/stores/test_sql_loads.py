@@ -13,7 +13,7 @@ import sqlalchemy as sa
 from psycopg.errors import UniqueViolation
 from sqlalchemy.orm import Session
 
-from claim_check.inbox import HeldLease
+from claim_check.consume.held_lease import HeldLease
 from claim_check.sql import Database, PostgresInbox
 from claim_check.testing import run
 from tests.support.examples import load

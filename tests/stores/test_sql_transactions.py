@@ -17,10 +17,11 @@ import pytest
 from psycopg import sql
 from psycopg.rows import dict_row
 
+from claim_check.consume.held_lease import HeldLease
 from claim_check.errors import DeadlineExceeded, ErrorCode, Unavailable
 from claim_check.handler.message import Message
 from claim_check.handler.unit_of_work import unit_of
-from claim_check.inbox import Guard, HeldLease, InboxRow, Refused
+from claim_check.inbox import Guard, InboxRow, Refused
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import Database, PostgresInbox, Transaction
 from claim_check.sql import connecting as postgres

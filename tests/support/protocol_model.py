@@ -350,7 +350,7 @@ def fail(row: Row, held: Row, kind: str, bug: str) -> tuple[Row | None, str]:
     refund = (kind == "refund" and bug != "refunds-count") or (crashed and bug != "set-aside-is-counted")
     code = ErrorCode.HANDLER_CRASHED if crashed else ErrorCode.HANDLER_FAILED
     try:
-        committed = inbox.fail(Lease(_lift(held), possibly_crashing=False), code=code, message="", refund=refund)
+        committed = inbox.fail(Lease(_lift(held), possibly_crashing=False), code=code, text="", refund=refund)
     except LostLease:
         return row, "leave"
     if committed:
@@ -377,7 +377,7 @@ def start_dead_lettering(row: Row, held: Row, mid: int, bug: str, *, holds_lease
     code = ErrorCode.HANDLER_CRASHED if held.crashed else ErrorCode.HANDLER_FAILED
     try:
         dead_lettering = inbox.start_dead_lettering(
-            _lift(held), _delivery(mid), code=code, message="", lease_seconds=seconds, holds_lease=holds_lease
+            _lift(held), _delivery(mid), code=code, text="", lease_seconds=seconds, holds_lease=holds_lease
         )
     except LostLease:
         return row, "leave", None

@@ -84,7 +84,7 @@ class DeadLetter:
         """
         task.log.uncounted_failure(reason)
         try:
-            start(task.delivery, code=reason.code, message=reason.text, lease_seconds=task.lease_seconds)
+            start(task.delivery, code=reason.code, text=reason.text, lease_seconds=task.lease_seconds)
         except Unavailable as error:
             return self._not_sent(task, error)
         return _DEAD_LETTER_NEXT_TIME
@@ -92,7 +92,7 @@ class DeadLetter:
     def _send(self, task: Task, reason: Reason, start: Callable[..., InboxRow | None]) -> Outcome:
         try:
             with task.log.failure_unless_taken_over(reason):
-                row = start(task.delivery, code=reason.code, message=reason.text, lease_seconds=task.lease_seconds)
+                row = start(task.delivery, code=reason.code, text=reason.text, lease_seconds=task.lease_seconds)
             if row is None:  # it was dead-lettered, skipped, or erased before
                 return NOTHING_TO_DO
             self.sender.send(

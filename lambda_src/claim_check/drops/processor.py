@@ -11,8 +11,8 @@ from claim_check.messages.envelope import Envelope
 from claim_check.messages.payload_kinds import ComparedClaim
 from claim_check.runtime import Deadline
 from claim_check.telemetry import Telemetry
+lazy from claim_check.consume.held_lease import HeldLease
 lazy from claim_check.drops.repeated_uploads import RepeatedUploads
-lazy from claim_check.inbox import HeldLease
 
 
 class DropProcessor:
@@ -50,7 +50,9 @@ class DropProcessor:
 
         if reading.content is not None or reading.error is not None:
             return process(reading)
-        outcomes = [process(replace(self.read(part), held=reading.held)) for part in _parts(reading.delivery)]
+        outcomes = [
+            process(replace(self.read(part), held_failures=reading.held_failures)) for part in _parts(reading.delivery)
+        ]
         if not outcomes:
             event = "acknowledged a notification that has no file to load"
             self._telemetry.log("info", event, sqsMessageId=reading.delivery.sqs_message_id)

@@ -161,7 +161,7 @@ class RepeatedUploads:
     def judge(self, reading: Reading[Envelope], event: Envelope) -> Reading[Envelope] | Outcome:
         """Return an `Outcome` to acknowledge or postpone a message, or else the `Reading` to process or reject."""
         delivery = reading.delivery
-        log = MessageLog(self._runtime.telemetry, delivery, event, reading.held)
+        log = MessageLog(self._runtime.telemetry, delivery, event, reading.held_failures)
         try:
             return self._judge(reading, event, log)
         except _Busy as busy:
@@ -225,8 +225,8 @@ class RepeatedUploads:
         if file.has_other_content:
             self._wait_until(row.lease_until)
             self._inbox.replace_payload(row, file.event, exists=True, state="FAILED")
-            if reading.held is not None:  # the file's earlier uploads have failed too
-                reading.held.note_old_work()
+            if reading.held_failures is not None:  # the file's earlier uploads have failed too
+                reading.held_failures.note_old_work()
         return reading
 
     def _after_adoption(self, file: KnownFile, notified: Envelope) -> KnownFile:

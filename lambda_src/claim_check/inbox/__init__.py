@@ -82,7 +82,7 @@ from claim_check.inbox.store import (
     WriteRefused,
     taken,
 )
-from claim_check.inbox.transitions import HeldLease, Inbox, Lease, NotTaken
+from claim_check.inbox.transitions import Inbox, Lease, NotTaken
 
 __all__ = [
     "ERASED",
@@ -92,7 +92,6 @@ __all__ = [
     "SKIPPED",
     "UNLIMITED_ATTEMPTS",
     "Guard",
-    "HeldLease",
     "Inbox",
     "InboxReader",
     "InboxRow",

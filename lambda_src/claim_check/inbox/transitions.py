@@ -15,14 +15,13 @@ request succeeded, and only its response was lost. That's why every method here 
 """
 
 import hashlib
-import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final
 
-from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
+from claim_check.errors import ErrorCode, LostLease, Unavailable
 from claim_check.inbox import rows
 from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
 from claim_check.inbox.kept_messages import encode_copy, shorten
@@ -127,7 +126,7 @@ class Inbox:
         return NotTaken(verdict, row)
 
     def complete(
-        self, lease: Lease, writes: Any, *, at: float, message: str | None = None, number: int = 1
+        self, lease: Lease, writes: Any, *, at: float, kept_message: str | None = None, number: int = 1
     ) -> int | None:
         """Commit the handler's ``writes`` and the ``COMPLETED`` row in one transaction, unless the lease was lost.
 
@@ -142,7 +141,7 @@ class Inbox:
             fingerprint=lease.row.event_fingerprint,  # drops a load's position
             attempts=max(1, lease.row.attempts),  # a load's progress resets the count
             lease_until=0.0,
-            message=message,
+            message=kept_message,
             last_code=None,
             last_message=None,
         )
@@ -167,15 +166,15 @@ class Inbox:
         raise LostLease("another worker has taken this message over; nothing was committed")
 
     def fail(
-        self, lease: Lease, *, code: str, message: str | None, refund: bool, failing_since: float | None = None
+        self, lease: Lease, *, code: str, text: str | None, refund: bool, failing_since: float | None = None
     ) -> bool:
-        """Record a failed attempt's error ``code`` and ``message``, and release the lease.
+        """Record a failed attempt's error ``code`` and ``text``, and release the lease.
 
         With ``refund``, the attempt doesn't count. Return True if it turns out to have committed after all.
         """
         attempts = max(0, lease.row.attempts - 1) if refund else lease.row.attempts
         row = self._changed(
-            lease.row, state="FAILED", lease_until=0.0, attempts=attempts, last_code=code, last_message=message
+            lease.row, state="FAILED", lease_until=0.0, attempts=attempts, last_code=code, last_message=text
         )
         if lease.copy is not None and row.message is None and code != rows.PAUSED:  # it now blocks its FIFO group
             row = replace(row, message=lease.copy())
@@ -189,7 +188,7 @@ class Inbox:
             raise LostLease("another worker has taken this message over; the failure was not recorded")
         if stored.state == "IN_PROGRESS":  # a batch of a load was committed, but the response was lost
             advanced = Lease(stored, possibly_crashing=False, copy=lease.copy)
-            return self.fail(advanced, code=code, message=message, refund=refund)
+            return self.fail(advanced, code=code, text=text, refund=refund)
         return stored.state == "COMPLETED"
 
     # --- Dead-lettering: mark the row, send a copy to the DLQ, and mark the row again ---------------------------------
@@ -200,7 +199,7 @@ class Inbox:
         delivery: Delivery,
         *,
         code: str,
-        message: str,
+        text: str,
         lease_seconds: float,
         envelope: Envelope | None = None,  # to keep in the row, so that it can be resent after it expires from the DLQ
         holds_lease: bool = False,
@@ -221,7 +220,7 @@ class Inbox:
             attempts_spent=spent,
             message=encode_copy(envelope, delivery) if envelope and self._keep_messages else row.message,
             last_code=code,
-            last_message=message,
+            last_message=text,
         )
         # `with_lease` also compares the expiry, so that a lease that was just renewed isn't taken from its holder. The
         # holder skips that, because it doesn't know the stored expiry if the response to its last renewal was lost.
@@ -234,7 +233,7 @@ class Inbox:
         self._replace(dead_lettered, Guard.of(row, "DEAD_LETTERING"))
 
     def start_dead_lettering_unclaimed(
-        self, delivery: Delivery, *, code: str, message: str, lease_seconds: float
+        self, delivery: Delivery, *, code: str, text: str, lease_seconds: float
     ) -> InboxRow | None:
         """Start dead-lettering a message that has no row of its own, because it's undecodable or a `Conflict`.
 
@@ -250,7 +249,7 @@ class Inbox:
             owner=self._runtime.new_id(),
             first_seen_at=now,
         )
-        row = self._changed(new, lease_until=now + lease_seconds, last_code=code, last_message=message)
+        row = self._changed(new, lease_until=now + lease_seconds, last_code=code, last_message=text)
         if delivery.receive_count > 1:
             row = self._under_former_key(row)
         refused = self._table.replace(row, guard=None)  # without a guard, the row must not exist yet
@@ -574,58 +573,6 @@ class Inbox:
         """Change a row from ``DEAD_LETTERING`` back to ``FAILED``, because the consumer's DLQ has been removed."""
         failed = self._changed(row, state="FAILED", lease_until=0.0)
         self._replace(failed, Guard.of(row, "DEAD_LETTERING", with_lease=True))
-
-
-class HeldLease:
-    """The current lease of a running attempt. A worker's *heartbeat* thread extends it until it's closed."""
-
-    def __init__(self, inbox: Inbox, lease: Lease) -> None:
-        self.lease = lease  # replaced by each heartbeat, and by each batch of a load
-        self.is_closed = False
-        self._inbox = inbox
-        self._lock = threading.Lock()
-
-    @property
-    def until(self) -> float:
-        """When the lease expires, in seconds since the epoch."""
-        return self.lease.row.lease_until
-
-    def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> int | None:
-        """Commit one batch of a load, like `Inbox.complete`. Heartbeats wait meanwhile, and resume if it succeeds."""
-        with self._lock:
-            result = self._inbox.advance(self.lease, writes, position, receive_count=receive_count)
-            if not isinstance(result, Lease):
-                return result
-            self.lease = result
-            self.is_closed = False
-            return None
-
-    def extend(self, seconds: float) -> None:
-        """Call `Inbox.extend`, unless the lease is closed."""
-        with self._lock:
-            if not self.is_closed:
-                self.lease = self._inbox.extend(self.lease, seconds=seconds)
-
-    def extend_and_close(self, seconds: float) -> None:
-        """Call `Inbox.extend` even if the lease is closed, and stop the heartbeats, which would shorten it again."""
-        with self._lock:
-            self.is_closed = True
-            self.lease = self._inbox.extend(self.lease, seconds=seconds)
-
-    def reopen(self) -> None:
-        """Resume the heartbeats that `extend_and_close` stopped."""
-        with self._lock:
-            self.is_closed = False
-
-    def close(self) -> Lease:
-        """Stop further extensions, and return the lease as it was last written."""
-        with self._lock:
-            self.is_closed = True
-            return self.lease
-
-    def give_back(self, error: ConsumeError) -> bool:
-        """Release the lease without counting the attempt. The result and errors are the same as for `Inbox.fail`."""
-        return self._inbox.fail(self.close(), code=error.code, message=str(error), refund=True)
 
 
 def _is_own_write(row: InboxRow | None, owner: str, state: str) -> bool:

@@ -8,8 +8,8 @@ import psycopg
 import pytest
 
 from claim_check import PermanentError
+from claim_check.consume.held_lease import HeldLease
 from claim_check.handler.unit_of_work import unit_of
-from claim_check.inbox import HeldLease
 from claim_check.sharing import congestion
 from claim_check.spec.limits import MIB
 from claim_check.testing.clock import ManualClock

@@ -152,14 +152,14 @@ def test_a_consumer_without_a_dlq_saves_the_message_in_the_inbox_before_a_retry(
 def test_a_consumer_without_a_dlq_saves_the_message_in_the_inbox_when_the_first_attempt_fails(world, code, has_copy):
     envelope, inbox = world.envelope(), blocking_inbox(world)
     lease = inbox.gate(envelope, delivery_of(envelope), lease_seconds=30)
-    inbox.fail(inbox.advance(lease, [], Position(1, 1, "d")), code=code, message=None, refund=False)
+    inbox.fail(inbox.advance(lease, [], Position(1, 1, "d")), code=code, text=None, refund=False)
     assert (world.table.rows[lease.row.key].kept_message.copy is not None) == has_copy
 
 
 def test_a_failure_does_not_overwrite_the_message_already_saved_in_the_inbox_row(world):
     row = stored_row(world, world.envelope(), "IN_PROGRESS", message="the copy")
     lease = Lease(row, possibly_crashing=False, copy=lambda: "another")
-    world.inbox().fail(lease, code="Bad", message=None, refund=False)
+    world.inbox().fail(lease, code="Bad", text=None, refund=False)
     assert world.table.rows[row.key].message == "the copy"
 
 

@@ -10,9 +10,10 @@ from unittest.mock import ANY
 
 import pytest
 
+from claim_check.consume.held_lease import HeldLease
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ErrorCode, InvalidPayload, LostLease, Unavailable, UnsupportedVersion, WorkerStopped
-from claim_check.inbox import HeldLease, Inbox, InboxRow, Lease, Position, Verdict
+from claim_check.inbox import Inbox, InboxRow, Lease, Position, Verdict
 from claim_check.inbox.kept_messages import encode_copy, shorten
 from claim_check.inbox.rows import (
     DELETED,
@@ -58,7 +59,7 @@ class Transition(NamedTuple):
 
 
 def start_dead_lettering(inbox, row, **options):
-    inbox.start_dead_lettering(row, DELIVERY, code="Bad", message="why", lease_seconds=30, **options)
+    inbox.start_dead_lettering(row, DELIVERY, code="Bad", text="why", lease_seconds=30, **options)
 
 
 def mark_deleted(inbox, row):
@@ -79,7 +80,7 @@ NOTED = {"last_code": DELETED, "last_message": "why"}
 
 TRANSITIONS = {
     "complete": Transition(
-        lambda inbox, row: inbox.complete(lease_of(row), [], at=START - 1, message="kept"),
+        lambda inbox, row: inbox.complete(lease_of(row), [], at=START - 1, kept_message="kept"),
         row_of(fingerprint=PARTIAL, attempts=0),
         NO_ERROR
         | {"state": "COMPLETED", "fingerprint": "f", "attempts": 1, "lease_until": 0, "message": "kept"}
@@ -93,7 +94,7 @@ TRANSITIONS = {
         | {"owner": "first/1/9", "fingerprint": "f~next@1/9", "attempts": 0, "attempts_spent": 7, "message": None},
     ),
     "fail": Transition(
-        lambda inbox, row: inbox.fail(lease_of(row), code="Bad", message="why", refund=True, failing_since=5),
+        lambda inbox, row: inbox.fail(lease_of(row), code="Bad", text="why", refund=True, failing_since=5),
         row_of(ttl=NEVER),
         {"state": "FAILED", "lease_until": 0, "attempts": 1, "last_code": "Bad", "last_message": "why"}
         | {"first_seen_at": 5, "updated_at": START},
@@ -440,7 +441,7 @@ def test_committing_an_attempt_already_marked_failed_raises_lost_lease(world):
 
 def completed_row(world, envelope):
     inbox = world.inbox()
-    inbox.complete(inbox.gate(envelope, DELIVERY, lease_seconds=30), [], at=START, message="kept")
+    inbox.complete(inbox.gate(envelope, DELIVERY, lease_seconds=30), [], at=START, kept_message="kept")
     return world.table.rows[world.key(envelope)]
 
 
@@ -490,7 +491,7 @@ def test_a_duplicate_is_not_acknowledged_if_its_row_changes_while_the_ttl_is_bei
 
 def dead_letter_unclaimed(world, receive_count=2):
     delivery = replace(DELIVERY, receive_count=receive_count)
-    return world.inbox().start_dead_lettering_unclaimed(delivery, code="Bad", message="why", lease_seconds=30)
+    return world.inbox().start_dead_lettering_unclaimed(delivery, code="Bad", text="why", lease_seconds=30)
 
 
 def test_dead_lettering_an_unidentified_message_creates_its_row_in_one_write(world):
