@@ -16,7 +16,8 @@ from botocore.exceptions import ClientError
 from claim_check.dynamodb.client import to_dynamodb
 from claim_check.dynamodb.inbox import DynamoDbInbox, inbox_item
 from claim_check.errors import ClaimCheckError, ReadRefused
-from claim_check.inbox import RERUN, Inbox
+from claim_check.inbox import RERUN
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.spec.tables import OPEN_INDEX
 from claim_check_cdk import InboxTable
 from claim_check_ops.local import EmbeddedAws
@@ -61,8 +62,8 @@ class Looked:
 
 
 def template() -> dict[str, Any]:
-    stack = Stack(App(), "Inbox")
-    inbox = InboxTable(stack, "Inbox", time_to_live=Duration.days(30))
+    stack = Stack(App(), "InboxRepairs")
+    inbox = InboxTable(stack, "InboxRepairs", time_to_live=Duration.days(30))
     RemovalPolicies.of(stack).destroy()
     role = iam.Role(stack, "Operator", role_name="operator", assumed_by=iam.AccountPrincipal(ACCOUNT_ID))
     inbox.grant_operator(role)
@@ -105,7 +106,7 @@ def test_rerun_grant_allows_finding_and_reopening_completed_rows(looked: Looked)
     looked.aws.dynamodb.put_item(TableName=looked.table, Item=to_dynamodb(inbox_item(row)))
     allowed = Looked(looked.aws, looked.table, "rerun").reader
     assert list(allowed.completed_rows("orders", after=0.0, before=row.updated_at + 1)) == [row]
-    Inbox(allowed, consumer="orders", ttl_seconds=86_400).rerun(row)
+    InboxRepairs(allowed, consumer="orders", ttl_seconds=86_400).rerun(row)
     assert [one.last_code for one in allowed.open_rows("orders")] == [RERUN]
 
 
@@ -113,9 +114,9 @@ def test_a_role_with_permission_to_rerun_events_can_replace_a_payload(looked: Lo
     row = row_of("DEAD_LETTERED", key="files#t-1#1", consumer="files")
     looked.aws.dynamodb.put_item(TableName=looked.table, Item=to_dynamodb(inbox_item(row)))
     with pytest.raises(ClaimCheckError, match="AccessDenied"):
-        Inbox(looked.reader, consumer="files", ttl_seconds=86_400).record_replaced(row)
+        InboxRepairs(looked.reader, consumer="files", ttl_seconds=86_400).record_replaced(row)
     allowed = Looked(looked.aws, looked.table, "rerun").reader
-    inbox = Inbox(allowed, consumer="files", ttl_seconds=86_400)
+    inbox = InboxRepairs(allowed, consumer="files", ttl_seconds=86_400)
     corrected = Fakes().envelope()
     inbox.record_replaced(row)
     inbox.replace_payload(row, corrected, exists=True)

@@ -19,8 +19,9 @@ from claim_check.dynamodb.inbox import DynamoDbInbox, inbox_item, inbox_row
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.dynamodb.writes import Condition, Table, TableWrite
 from claim_check.handler.unit_of_work import unit_of
-from claim_check.inbox import Guard, Inbox, InboxRow, InboxTable, Refused, Taken, WriteRefused, may_take, taken
+from claim_check.inbox import Guard, InboxRow, InboxTable, Refused, Taken, WriteRefused, may_take, taken
 from claim_check.inbox.kept_messages import COPY_BYTES
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox.rows import NEVER, Position
 from claim_check.runtime import Deadline
 from claim_check.spec import tables
@@ -304,7 +305,7 @@ def test_a_completed_row_can_be_kept_forever_even_if_its_message_is_compressed(c
     row = case.seed(state="COMPLETED", lease_until=0.0, message=f'{{"key":"{"folder/" * 140}"}}')
     assert "leaseUntil" not in inbox_item(row)
     assert case.table.replace(row, guard=Guard(owner=row.owner, state=row.state, lease_until=NOW)) == Refused(row)
-    Inbox(case.table, consumer=row.consumer, ttl_seconds=60).keep_forever(row, fingerprint="c" * 64)
+    InboxRepairs(case.table, consumer=row.consumer, ttl_seconds=60).keep_forever(row, fingerprint="c" * 64)
     assert case.read(row.key) == replace(row, ttl=NEVER, fingerprint="c" * 64)
 
 

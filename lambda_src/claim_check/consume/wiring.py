@@ -27,6 +27,7 @@ lazy from claim_check.aws.queue_limits import read_limits
 lazy from claim_check.aws.tenants import tenant_objects
 lazy from claim_check.drops.processor import DropProcessor
 lazy from claim_check.drops.repeated_uploads import RepeatedUploads
+lazy from claim_check.inbox.repairs import InboxRepairs
 lazy from claim_check.sql.annotated_handlers import load_driver_for
 
 
@@ -80,7 +81,8 @@ def consumer(
         read_limits=partial(_queue_limits, clients, settings.queue_url, runtime),
     )
     if settings.load_from:
-        uploads = RepeatedUploads(settings, inbox=inbox, reader=table, objects=objects_of, runtime=runtime)
+        repairs = InboxRepairs(table, consumer=settings.consumer, ttl_seconds=inbox.ttl_seconds, runtime=runtime)
+        uploads = RepeatedUploads(settings, inbox=repairs, reader=table, objects=objects_of, runtime=runtime)
         processor = DropProcessor(processor, runtime.telemetry, uploads)
     return Consumer(
         FailureCounter(processor, runtime),

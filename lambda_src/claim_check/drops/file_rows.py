@@ -25,7 +25,7 @@ from claim_check.messages.dropped_files import identity_of
 from claim_check.messages.envelope import PINNED_FINGERPRINT, Envelope
 from claim_check.messages.payload_kinds import ComparedClaim, PinnedClaim
 from claim_check.spec import tables
-lazy from claim_check.inbox import Inbox
+lazy from claim_check.inbox.repairs import InboxRepairs
 
 ReadRows = Callable[[Sequence[str]], Mapping[str, "InboxRow"]]
 
@@ -107,7 +107,7 @@ def _following_link(event: Envelope, row: InboxRow | None) -> Envelope:
     return event if identity is None else with_id(event, identity)
 
 
-def look_up(inbox: Inbox, consumer: str, event: Envelope) -> KnownFile:
+def look_up(inbox: InboxRepairs, consumer: str, event: Envelope) -> KnownFile:
     """Look up an event's row. If that is a link, return the earlier upload's row, and the event under its ID."""
     row = inbox.look(row_key(consumer, event))
     linked = _following_link(event, row)
@@ -123,7 +123,7 @@ def needs_adoption(file: KnownFile) -> bool:
 
 
 def adopt(
-    inbox: Inbox, consumer: str, earlier: KnownFile, *, event: Envelope, replacing: InboxRow | None = None
+    inbox: InboxRepairs, consumer: str, earlier: KnownFile, *, event: Envelope, replacing: InboxRow | None = None
 ) -> None:
     """Reuse the ID and inbox row of an ``earlier`` upload for ``event``. This is safe to repeat.
 

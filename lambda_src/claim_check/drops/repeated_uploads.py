@@ -54,7 +54,8 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.stored_formats import is_of_load
 from claim_check.telemetry.message_log import MessageLog, Reason
-lazy from claim_check.inbox import Inbox, InboxReader, InboxRow
+lazy from claim_check.inbox import InboxReader, InboxRow
+lazy from claim_check.inbox.repairs import InboxRepairs
 
 PLACEHOLDER_SECONDS: Final = 300
 """How long an empty file waits for its content. Mounted file systems create the object when a file is opened."""
@@ -145,7 +146,7 @@ class RepeatedUploads:
         self,
         settings: ConsumerSettings,
         *,
-        inbox: Inbox,
+        inbox: InboxRepairs,
         reader: InboxReader,
         objects: Callable[[str], DropBucket],
         runtime: Runtime,
@@ -320,7 +321,12 @@ class EarlierUploads:
     """
 
     def __init__(
-        self, consumer: str, inbox: Inbox, reader: InboxReader, objects: Callable[[str], DropBucket], runtime: Runtime
+        self,
+        consumer: str,
+        inbox: InboxRepairs,
+        reader: InboxReader,
+        objects: Callable[[str], DropBucket],
+        runtime: Runtime,
     ) -> None:
         self._consumer = consumer
         self._inbox = inbox

@@ -42,10 +42,10 @@ Each transition is a method of `Inbox`::
     DEAD_LETTERING                     FAILED           reopen                 The consumer no longer has a DLQ
     DEAD_LETTERED, DEAD_LETTERING      IN_PROGRESS      gate                   The message was redriven
     COMPLETED                          COMPLETED        gate                   A newer duplicate renews the row
+
+`repairs.InboxRepairs` has the others, most of which operators make through the CLI::
+
     any state, without a lease         FAILED           replace_payload        A file is re-uploaded with new content
-
-Operators can also change a row, through the CLI::
-
     COMPLETED                          FAILED           rerun                  claim-check inbox rerun
     FAILED, or an expired lease        COMPLETED        skip                   claim-check inbox skip
     not COMPLETED                      DEAD_LETTERED    replace_payload        claim-check dlq replace

@@ -1,17 +1,23 @@
-"""Every change to an event's inbox row, each as one conditional write. Start at `Inbox.gate` and `Inbox.complete`.
+"""The changes that a consumer makes to an event's inbox row. Start at `Inbox.gate` and `Inbox.complete`.
 
 ::
 
-    no row --gate--> IN_PROGRESS --complete--> COMPLETED
-                     IN_PROGRESS --fail--> FAILED --gate--> IN_PROGRESS
-                     IN_PROGRESS --start_dead_lettering--> DEAD_LETTERING --finish_dead_lettering--> DEAD_LETTERED
+    no row, FAILED -------gate-------------------> IN_PROGRESS     the first attempt, or a retry
+    IN_PROGRESS ----------gate-------------------> IN_PROGRESS     a takeover, after the lease has expired
+    DEAD_LETTERED --------gate-------------------> IN_PROGRESS     a redrive
+    IN_PROGRESS ----------complete---------------> COMPLETED
+    IN_PROGRESS ----------fail-------------------> FAILED
+    IN_PROGRESS, FAILED --start_dead_lettering---> DEAD_LETTERING
+    DEAD_LETTERING -------finish_dead_lettering--> DEAD_LETTERED
+    COMPLETED ------------rerun------------------> FAILED          by an operator: see `claim_check.inbox.repairs`
 
 The gate stores a new random *owner token* in the row. Each later write has a `Guard`, which requires the row to still
 have that token, its state, and its fingerprint. So if a slow consumer's lease expires and another delivery takes over,
 the slow one can no longer commit, and gets `LostLease`.
 
 A write whose guard fails returns the stored row. If that row has the writer's own token, nobody took over: an earlier
-request succeeded, and only its response was lost. That's why every method here is safe to repeat.
+request succeeded, and only its response was lost. So every request is safe to repeat. The same goes for calling a
+method again, unless it creates a new token, as `gate` and `start_dead_lettering` do.
 """
 
 import hashlib
@@ -22,20 +28,19 @@ from functools import partial
 from typing import Any, Final
 
 from claim_check.errors import ErrorCode, LostLease, Unavailable
-from claim_check.inbox import rows
 from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
 from claim_check.inbox.kept_messages import encode_copy, shorten
 from claim_check.inbox.rejections import Rejections
-from claim_check.inbox.rows import NEVER, InboxRow, Position, Status, replaced_key
+from claim_check.inbox.rows import NEVER, PAUSED, InboxRow, Position
 from claim_check.inbox.store import Guard, InboxTable, Taken, WriteRefused
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Envelope
-from claim_check.messages.payload_kinds import ComparedClaim, Inline
+from claim_check.messages.payload_kinds import Inline
 from claim_check.runtime import Deadline, Retry, Runtime
 from claim_check.spec import tables
-from claim_check.spec.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS
-from claim_check.spec.stored_formats import former_dead_letter_key
-from claim_check.spec.tables import InboxState
+from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS
+lazy from claim_check.inbox.duplicates import Duplicates
+lazy from claim_check.inbox.former_keys import stored_tenant, under_former_key
 lazy from claim_check.sharing.turns import TryLock
 
 _CLIENT_TOKEN_LENGTH: Final = 32
@@ -63,11 +68,14 @@ class NotTaken:
 
 
 class Inbox:
-    """One consumer's inbox. ``table`` makes the writes, in DynamoDB or PostgreSQL, or raises `Unavailable`.
+    """One consumer's inbox. ``table`` makes the writes, in DynamoDB or PostgreSQL.
 
-    Rows are kept for ``ttl_seconds`` after their last change. With ``keep_messages``, a row's ``message`` holds its SQS
-    message, so that an operator can send it again. ``last_code`` and ``last_message`` are the last error's code and
-    text. A consumer without a DLQ passes `UNLIMITED_ATTEMPTS` as ``max_attempts``.
+    A method raises `Unavailable` if the database doesn't respond, in which case its write may have succeeded. One that
+    needs a lease raises `LostLease`, having written nothing, if someone else has taken over the row.
+
+    Rows are kept for ``ttl_seconds`` after their last change. A row's ``last_code`` and ``last_message`` are the last
+    error's code and text. Its ``message`` is unrelated: with ``keep_messages``, that's a copy of the SQS message, which
+    an operator can send again. A consumer without a DLQ passes `UNLIMITED_ATTEMPTS` as ``max_attempts``.
     """
 
     def __init__(
@@ -99,7 +107,13 @@ class Inbox:
         limits_attempts: bool = True,  # if false, the caller decides when to give up
         expires: bool = True,  # if false, the row is kept forever
     ) -> Lease | NotTaken:
-        """Take the lease on an event and count an attempt, if `gate.may_take` allows it. Otherwise, return why not."""
+        """Take the lease on an event and count an attempt, or return why that isn't possible.
+
+        Nothing is read first. The database applies the rule of `gate.may_take` itself, as the condition of the write.
+
+        Raises:
+            UnsupportedVersion: A newer release wrote the row, which is left unchanged.
+        """
         now = self._runtime.now()
         wanted = self._wanted(envelope, delivery, now=now, lease_until=now + lease_seconds, expires=expires)
         max_attempts = self.max_attempts if limits_attempts else UNLIMITED_ATTEMPTS
@@ -113,26 +127,35 @@ class Inbox:
             crashed = (reply.interrupted and not load_advanced) or row.last_code == ErrorCode.HANDLER_CRASHED
             lease = Lease(row, possibly_crashing=crashed, interrupted=reply.interrupted)
             return self._with_copy(lease, envelope, delivery)  # does nothing if the consumer has a DLQ
-        if error := row.version_error:  # a newer release wrote the row
+        if error := row.version_error:
             raise error
         if _is_own_write(row, wanted.owner, "IN_PROGRESS"):  # our write succeeded, but its response was lost
             lease = Lease(row, possibly_crashing=row.attempts > 1)  # the previous state is unknown
             return self._with_copy(lease, envelope, delivery)
         verdict = judge(row, wanted, now=now, max_attempts=max_attempts)
-        if verdict is Verdict.DUPLICATE:
-            self._renew_for_duplicate(row, envelope, delivery, ttl=wanted.ttl)
-        elif verdict is Verdict.CONFLICT and self._is_obsolete(row, wanted, delivery):  # its payload was replaced
-            verdict = Verdict.DUPLICATE
+        if verdict in {Verdict.DUPLICATE, Verdict.CONFLICT}:
+            duplicates = Duplicates(self._table, ttl_seconds=self.ttl_seconds, keep_messages=self._keep_messages)
+            if verdict is Verdict.DUPLICATE:
+                duplicates.keep_row(row, wanted, envelope, delivery)  # extends its life, if this message is newer
+            elif duplicates.is_obsolete(row, wanted, delivery):  # an operator has replaced this message's payload
+                verdict = Verdict.DUPLICATE
         return NotTaken(verdict, row)
+
+    def transaction(self, deadline: Deadline, end_reading: Callable[[], None]) -> AbstractContextManager[Any]:
+        """Open the handler's ``tx``. It calls ``end_reading`` to finish the download before it locks anything."""
+        return self._table.transaction(deadline, end_reading)
 
     def complete(
         self, lease: Lease, writes: Any, *, at: float, kept_message: str | None = None, number: int = 1
     ) -> int | None:
         """Commit the handler's ``writes`` and the ``COMPLETED`` row in one transaction, unless the lease was lost.
 
-        Return None on success, or the index of a write that the database rejected. ``message`` comes from
-        `kept_message`. To repeat a commit, pass the same arguments, including the time ``at``: DynamoDB requires
-        identical requests for one client token. If the handler is called again, its commit needs the next ``number``.
+        Return None on success, or the index of a write that the database rejected. To repeat a commit, pass the same
+        arguments, including the time ``at``: DynamoDB recognizes a repeat by its *client token*, and requires it to be
+        identical. If the handler is called again, its commit needs the next ``number``, which changes that token.
+
+        Raises:
+            CommitFailed: The commit was rejected for a reason that a retry can't fix.
         """
         row = self._changed(
             lease.row,
@@ -159,10 +182,8 @@ class Inbox:
             return row
         if isinstance(refused, WriteRefused):
             return refused.index
-        if refused.row is not None and _is_own_write(
-            refused.row, row.owner, row.state
-        ):  # an earlier request committed it
-            return refused.row
+        if refused.row is not None and _is_own_write(refused.row, row.owner, row.state):
+            return refused.row  # an earlier request committed it
         raise LostLease("another worker has taken this message over; nothing was committed")
 
     def fail(
@@ -176,7 +197,7 @@ class Inbox:
         row = self._changed(
             lease.row, state="FAILED", lease_until=0.0, attempts=attempts, last_code=code, last_message=text
         )
-        if lease.copy is not None and row.message is None and code != rows.PAUSED:  # it now blocks its FIFO group
+        if lease.copy is not None and row.message is None and code != PAUSED:  # it now blocks its FIFO group
             row = replace(row, message=lease.copy())
         if failing_since is not None:  # `retry_for` counts from here
             row = replace(row, first_seen_at=failing_since)
@@ -187,9 +208,41 @@ class Inbox:
         if stored is None or _token_of(stored) != _token_of(row):
             raise LostLease("another worker has taken this message over; the failure was not recorded")
         if stored.state == "IN_PROGRESS":  # a batch of a load was committed, but the response was lost
+            # Try again from that row. Progress ends a series of failures, so `failing_since` no longer applies.
             advanced = Lease(stored, possibly_crashing=False, copy=lease.copy)
             return self.fail(advanced, code=code, text=text, refund=refund)
         return stored.state == "COMPLETED"
+
+    # --- Longer work: a worker renews its lease, and a load commits a large payload in batches ------------------------
+
+    def extend(self, lease: Lease, *, seconds: float) -> Lease:
+        """Make a lease expire ``seconds`` from now. A worker calls this regularly, as a heartbeat."""
+        row = replace(lease.row, lease_until=self._runtime.now() + seconds)
+        refused = self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
+        if refused is None:
+            return replace(lease, row=row)
+        if refused.row is not None and _token_of(refused.row) == _token_of(row):  # the attempt has ended or advanced
+            return lease
+        raise LostLease("another worker has taken this message over; its lease cannot be extended")
+
+    def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:
+        """Commit one batch of a load with its new position. Return the new lease, or the index of a rejected write.
+
+        The *position* says how many items are committed. It's appended to the row's token and fingerprint, so a
+        repeated or delayed write fails its guard, and can't apply a batch twice or move the position back.
+        """
+        row = self._changed(
+            lease.row,
+            owner=f"{_token_of(lease.row)}/{position.loops}/{position.items}",
+            fingerprint=lease.row.fingerprint_at(position),
+            attempts=0,  # progress resets the count of failures
+            attempts_spent=receive_count,  # so that the receives so far don't lengthen the next backoff
+            message=None,
+            last_code=None,
+            last_message=None,
+        )
+        result = self._commit(lease, row, writes, self._runtime.new_id())
+        return result if isinstance(result, int) else Lease(result, possibly_crashing=False, copy=lease.copy)
 
     # --- Dead-lettering: mark the row, send a copy to the DLQ, and mark the row again ---------------------------------
 
@@ -205,6 +258,8 @@ class Inbox:
         holds_lease: bool = False,
     ) -> InboxRow:
         """Mark a row as ``DEAD_LETTERING``, so that if this consumer crashes, the next delivery sends the copy.
+
+        Call this if you hold the row's lease, if its attempts are used up, or to resume an unfinished dead-lettering.
 
         This state has a lease too, or the row could get stuck: after a crash, SQS may move the message to the DLQ
         itself, and its redrive looks like a different message. At worst, the DLQ ends up with two copies.
@@ -232,6 +287,11 @@ class Inbox:
         dead_lettered = self._changed(row, state="DEAD_LETTERED", lease_until=0.0)
         self._replace(dead_lettered, Guard.of(row, "DEAD_LETTERING"))
 
+    def reopen(self, row: InboxRow) -> None:
+        """Change a row from ``DEAD_LETTERING`` back to ``FAILED``, because the consumer's DLQ has been removed."""
+        failed = self._changed(row, state="FAILED", lease_until=0.0)
+        self._replace(failed, Guard.of(row, "DEAD_LETTERING", with_lease=True))
+
     def start_dead_lettering_unclaimed(
         self, delivery: Delivery, *, code: str, text: str, lease_seconds: float
     ) -> InboxRow | None:
@@ -250,8 +310,8 @@ class Inbox:
             first_seen_at=now,
         )
         row = self._changed(new, lease_until=now + lease_seconds, last_code=code, last_message=text)
-        if delivery.receive_count > 1:
-            row = self._under_former_key(row)
+        if delivery.receive_count > 1:  # an earlier release may have begun this, under another key
+            row = under_former_key(self._table, row)
         refused = self._table.replace(row, guard=None)  # without a guard, the row must not exist yet
         if refused is None or refused.row is None:
             return row
@@ -296,11 +356,10 @@ class Inbox:
 
     def _key_of(self, envelope: Envelope) -> str:
         """Return the key of an event's row, which is made of the consumer, the tenant, and the idempotency key."""
-        key = partial(tables.inbox_key, consumer=self._consumer, idempotency_key=envelope.idempotency_key)
-        # Earlier releases spelled a decoder's enum tenant differently. A row that they stored must still be found.
-        former = getattr(envelope, "former_tenant_id", None)
-        is_stored = former is not None and self.look(key(tenant_id=former)) is not None
-        return key(tenant_id=str(former) if is_stored else envelope.tenant_id)
+        tenant_id = envelope.tenant_id
+        if (former := getattr(envelope, "former_tenant_id", None)) is not None:  # an earlier release's spelling
+            tenant_id = stored_tenant(self._table, self._consumer, envelope, former)
+        return tables.inbox_key(consumer=self._consumer, tenant_id=tenant_id, idempotency_key=envelope.idempotency_key)
 
     def _changed(self, row: InboxRow, *, at: float | None = None, **changes: object) -> InboxRow:
         """Return a copy of a row with these changes, and with its ``updated_at`` and ``ttl`` renewed."""
@@ -316,51 +375,6 @@ class Inbox:
         refused = self._table.replace(row, guard=guard)
         if refused is not None and not _is_own_write(refused.row, row.owner, row.state):
             raise LostLease("another worker has taken this message over")
-
-    def transaction(self, deadline: Deadline, end_reading: Callable[[], None]) -> AbstractContextManager[Any]:
-        """Open the handler's ``tx``. It calls ``end_reading`` to finish the download before it locks anything."""
-        return self._table.transaction(deadline, end_reading)
-
-    # --- Redeliveries and kept messages. Skip from here on a first reading --------------------------------------------
-
-    def _renew_for_duplicate(self, row: InboxRow, envelope: Envelope, delivery: Delivery, *, ttl: int) -> None:
-        """Keep a completed row for as long as this duplicate can be redelivered, or it would be processed as new."""
-        lacks_message = self._keep_messages and row.status is Status.SKIPPED and row.message is None  # for a rerun
-        if lacks_message or self._expiry(delivery.sent_at) > row.ttl:
-            self._renew(self._with_duplicate(row, envelope, delivery), ttl=ttl)
-
-    def _is_obsolete(self, row: InboxRow, wanted: InboxRow, delivery: Delivery) -> bool:
-        """Whether a conflict is only a late message with a payload that was replaced. See `record_replaced`.
-
-        That requires a completed event. Before then, this may be its only message, if the replacement was never sent.
-        """
-        marker = self.look(replaced_key(row.key, wanted.fingerprint)) if row.is_completed else None
-        if marker is None:
-            return False
-        for stored in (marker, row):
-            # Renewing an uploaded file's row could overwrite a concurrent `keep_forever`.
-            if self._expiry(delivery.sent_at) > stored.ttl and not wanted.is_of_file:
-                self._renew(stored, ttl=wanted.ttl)
-        return True
-
-    def _renew(self, row: InboxRow, *, ttl: int) -> None:
-        if self._table.replace(replace(row, ttl=ttl), guard=Guard.of(row, "COMPLETED")) is not None:
-            raise Unavailable("the inbox row changed while the gate was checking it")
-
-    def _with_duplicate(self, row: InboxRow, envelope: Envelope, delivery: Delivery) -> InboxRow:
-        """Point a completed row at a newer duplicate, whose payload expires later, so that a rerun reads that one."""
-        if row.status is Status.ERASED:  # erased data must not come back
-            return row
-        changed = row.with_claim_of(envelope)
-        if self._keep_messages and row.kept_message.is_readable:  # update the message that the row already has
-            message = row.kept_message.renewed(envelope, changed.kept_message)
-            return row if message is None else replace(changed, message=message)
-        changed = replace(changed, group_id=delivery.group_id, correlation_id=envelope.correlation_id)
-        message = self.kept_message(envelope, changed, delivery)
-        needs_copy = message is None or delivery.was_completed  # only a copy shows that a rerun was skipped
-        if needs_copy and self._keep_messages and row.status is Status.SKIPPED:
-            return changed.with_copy(envelope, delivery)
-        return replace(changed, message=message)
 
     def kept_message(self, envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
         """Shorten a message for its completed row. Return None if it isn't to be kept, or can't be."""
@@ -382,197 +396,10 @@ class Inbox:
                 self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
         return replace(lease, row=row, copy=copy)
 
-    # --- Workers, loads, and turns ------------------------------------------------------------------------------------
-
-    def extend(self, lease: Lease, *, seconds: float) -> Lease:
-        """Make a lease expire ``seconds`` from now. A worker calls this regularly, as a heartbeat."""
-        row = replace(lease.row, lease_until=self._runtime.now() + seconds)
-        refused = self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
-        if refused is None:
-            return replace(lease, row=row)
-        if refused.row is not None and _token_of(refused.row) == _token_of(row):  # the attempt has ended or advanced
-            return lease
-        raise LostLease("another worker has taken this message over; its lease cannot be extended")
-
-    def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:
-        """Commit one batch of a load with its new position. Return the new lease, or the index of a rejected write.
-
-        The *position* says how many items are committed. It's appended to the row's token and fingerprint, so a
-        repeated or delayed write fails its guard, and can't apply a batch twice or move the position back.
-        """
-        row = self._changed(
-            lease.row,
-            owner=f"{_token_of(lease.row)}/{position.loops}/{position.items}",
-            fingerprint=lease.row.fingerprint_at(position),
-            attempts=0,  # progress resets the count of failures
-            attempts_spent=receive_count,  # so that the receives so far don't lengthen the next backoff
-            message=None,
-            last_code=None,
-            last_message=None,
-        )
-        result = self._commit(lease, row, writes, self._runtime.new_id())
-        return result if isinstance(result, int) else Lease(result, possibly_crashing=False, copy=lease.copy)
-
     def turn_lock(self) -> TryLock | None:
         """Return the lock that makes conflicting messages take turns across processes, if the database has one."""
         try_lock = self._table.try_turn_lock
         return None if try_lock is None else partial(try_lock, self._consumer)
-
-    # --- Repairs that operators make through the CLI ------------------------------------------------------------------
-
-    def rerun(self, row: InboxRow) -> None:
-        """Reopen a completed row, so that its event runs again. A skipped load resumes from its position."""
-        reopened = self._changed(
-            row,
-            state="FAILED",
-            owner=self._runtime.new_id(),
-            attempts=0,
-            last_code=rows.RERUN,
-            last_message=rows.REOPENED_AFTER_SKIP if row.was_skipped else rows.REOPENED,
-        )
-        self._replace(reopened, Guard.of(row))
-
-    def skip(self, row: InboxRow, *, note: str) -> None:
-        """Complete an unfinished row without running the handler, so that its message is deleted as a duplicate.
-
-        The row keeps its copy of the message and a load's position, so that a rerun can continue the load.
-        """
-        skipped = self._changed(
-            row, state="COMPLETED", owner=self._runtime.new_id(), last_code=rows.SKIPPED, last_message=note
-        )
-        self._replace(skipped, Guard.of(row))
-
-    def unreceived_row(self, envelope: Envelope, delivery: Delivery) -> InboxRow:
-        """Build a row for a dead-lettered event that has no inbox row, without storing it."""
-        expires = not isinstance(envelope.payload, ComparedClaim)
-        row = self._wanted(envelope, delivery, now=self._runtime.now(), lease_until=0.0, expires=expires)
-        return replace(row, state="DEAD_LETTERED")
-
-    def record_replaced(self, row: InboxRow) -> None:
-        """Store a *marker* row for a replaced payload, so that a late message with it counts as a duplicate."""
-        marker = self._marker_of(row, row.event_fingerprint)
-        if self._table.replace(marker, guard=None) is not None:
-            self._table.replace(marker, guard=Guard(owner=rows.REPLACING, state="COMPLETED"))  # renews its time to live
-
-    def _marker_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
-        """Build the marker for the replaced payload that has this ``fingerprint``."""
-        marker = InboxRow(
-            key=replaced_key(row.key, fingerprint),
-            state="COMPLETED",
-            consumer=row.consumer,
-            sqs_message_id=row.sqs_message_id,
-            fingerprint=fingerprint,
-            owner=rows.REPLACING,
-            last_code=rows.ERASED,
-            ttl=row.ttl,
-        )
-        return self._changed(marker)
-
-    def replace_payload(
-        self, row: InboxRow, envelope: Envelope, *, exists: bool, state: InboxState = "DEAD_LETTERED"
-    ) -> InboxRow:
-        """Point an event's row at the new payload of ``envelope``. The row keeps a load's position and digest.
-
-        After ``dlq replace``, the row stays ``DEAD_LETTERED`` until the new message arrives. A consumer that is about
-        to process a file's new upload passes ``state="FAILED"``, so that the gate lets it through.
-        """
-        replaced = self._changed(
-            row.with_claim_of(envelope),
-            state=state,
-            owner=rows.REPLACING + self._runtime.new_id(),
-            fingerprint=envelope.fingerprint + row.fingerprint.removeprefix(row.event_fingerprint),
-            lease_until=0.0,
-            attempts=0,
-            attempts_spent=row.attempts or row.attempts_spent,
-            payload_bytes=envelope.payload.content_length,
-            message=None,
-        )
-        self._replace(replaced, Guard.of(row, with_lease=True) if exists else None)
-        return replaced
-
-    def mark_deleted(self, row: InboxRow, *, note: str) -> None:
-        """Record that an operator deleted a dead letter, and drop the row's copy of it, unless the row has changed.
-
-        The row isn't completed, so the event is processed if it's published again. A row isn't marked if it's
-        completed, leased, reopened for a rerun, or in an unknown state.
-        """
-        now = self._runtime.now()
-        # Without its row, a partial load would repeat its items, and `catch-up` would report a file as missed.
-        expires = row.ttl if row.position.loops or row.is_of_file else int(now) + DAY_SECONDS
-        deleted = replace(row.without_copy(), last_code=rows.DELETED, last_message=note, ttl=expires)
-        if row.state == "DEAD_LETTERED":
-            self._table.replace(deleted, guard=Guard.of(row))
-        elif row.is_unfinished and not row.can_be_rerun and row.lease_until <= now:
-            # SQS moved the message to the DLQ itself. The row must still show that the event was abandoned.
-            spent = max(row.attempts, row.attempts_spent)
-            moved = replace(deleted, state="DEAD_LETTERED", lease_until=0.0, attempts=0, attempts_spent=spent)
-            self._table.replace(moved, guard=Guard.of(row, with_lease=True))
-        elif row.state == "DEAD_LETTERING" and row.message is not None:
-            self._table.replace(row.without_copy(), guard=Guard.of(row))
-
-    def erase(self, row: InboxRow) -> None:
-        """Erase a row's data, except for what recognizes a duplicate, and complete it so that it's never processed."""
-        stored: InboxRow | None = row
-        while stored is not None:  # repeats if the row changes concurrently
-            if error := stored.version_error:
-                raise error
-            erased = InboxRow(
-                key=stored.key,
-                state="COMPLETED",
-                consumer=stored.consumer,
-                sqs_message_id=stored.sqs_message_id,
-                fingerprint=stored.event_fingerprint,
-                owner=self._runtime.new_id(),
-                last_code=rows.ERASED,
-                ttl=stored.ttl,
-            )
-            refused = self._table.replace(self._changed(erased), guard=Guard.of(stored))
-            stored = refused.row if refused else None
-
-    # --- Files that are uploaded to a watched S3 prefix more than once: see `claim_check.drops.repeated_uploads` ------
-
-    def look(self, key: str) -> InboxRow | None:
-        """Return the row with this key, if there is one.
-
-        A consumer may not be allowed to read rows, so this makes a write whose condition fails, which returns the row.
-        """
-        nothing = InboxRow(key=key, state="COMPLETED", consumer=self._consumer, sqs_message_id="")
-        refused = self._table.replace(nothing, guard=Guard(owner="nobody", state="FAILED"))
-        return None if refused is None else refused.row
-
-    def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
-        """Make a file's row permanent, with the ``fingerprint`` that ``once_per`` needs. It must not be leased."""
-        position = row.fingerprint.removeprefix(row.event_fingerprint)  # a load's, which must survive
-        kept = replace(row, ttl=NEVER, fingerprint=fingerprint + position)
-        if self._table.replace(kept, guard=Guard.of(row, with_lease=True)) is not None:
-            raise LostLease("the row of an earlier upload has just changed")
-
-    def link(self, key: str, row: InboxRow, *, message_id: str, replacing: InboxRow | None = None) -> None:
-        """Store a link under ``key``, which leads to a file's original event: ``row``, with the ID ``message_id``.
-
-        ``replacing`` is the row that's already stored under ``key``, if any. It must not be leased.
-        """
-        link = replace(self._marker_of(row, rows.REPLACING), key=key, message_id=message_id, ttl=NEVER)
-        guard = None if replacing is None else Guard.of(replacing, with_lease=True)
-        refused = self._table.replace(link, guard=guard)
-        if refused is not None and (refused.row is None or refused.row.linked_id != message_id):
-            raise LostLease("another upload of this file has just been received")
-
-    # --- Rows from an earlier release or configuration ----------------------------------------------------------------
-
-    def _under_former_key(self, row: InboxRow) -> InboxRow:
-        """Return ``row`` under the key that release 0.1 used, if that release began to dead-letter the message.
-
-        As in `look`, the write is sure to fail: its condition requires ``row.owner``, which hasn't been stored yet.
-        """
-        former = replace(row, key=former_dead_letter_key(row.sqs_message_id))
-        refused = self._table.replace(former, guard=Guard.of(row))
-        return row if refused is not None and refused.row is None else former
-
-    def reopen(self, row: InboxRow) -> None:
-        """Change a row from ``DEAD_LETTERING`` back to ``FAILED``, because the consumer's DLQ has been removed."""
-        failed = self._changed(row, state="FAILED", lease_until=0.0)
-        self._replace(failed, Guard.of(row, "DEAD_LETTERING", with_lease=True))
 
 
 def _is_own_write(row: InboxRow | None, owner: str, state: str) -> bool:

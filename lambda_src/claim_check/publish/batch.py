@@ -24,7 +24,7 @@ from claim_check.payloads.watched_files import WatchedFile
 from claim_check.publish import batching, windows
 from claim_check.publish.kept_ids import keep_id
 from claim_check.publish.parallel import ParallelCalls
-from claim_check.publish.preparation import CLAIM_SLACK_BYTES, SMALL_BYTES, Draft, Preparation, Prepared
+from claim_check.publish.preparation import CLAIM_SLACK_BYTES, Draft, Preparation, Prepared
 from claim_check.publish.reused_files import require_own_content
 from claim_check.publish.sender import IdOrError, Published, Sender, Unpublished
 from claim_check.spec.limits import KIB
@@ -34,6 +34,9 @@ WAVE: Final = 100
 
 WAVES_AHEAD: Final = 2
 """How many waves can be in flight while the next one is prepared."""
+
+SMALL_BYTES: Final = 16 * KIB
+"""The largest inline payload that a batch prepares on the calling thread."""
 
 _KEPT_BODY_LENGTH: Final = KIB
 """The longest payload that a generator's result keeps. That's about the size of the result itself."""

@@ -27,7 +27,7 @@ from claim_check.publish.reused_files import file_has_changed, require_own_conte
 from claim_check.runtime import Runtime, published_to
 from claim_check.settings import ProducerSettings
 from claim_check.spec import object_keys
-from claim_check.spec.limits import DEFAULT_RESERVE_BYTES, KIB, S3_MAX_OBJECT_BYTES, SQS_MAX_ATTRIBUTES
+from claim_check.spec.limits import DEFAULT_RESERVE_BYTES, S3_MAX_OBJECT_BYTES, SQS_MAX_ATTRIBUTES
 from claim_check.spec.wire_format import (
     ATTRIBUTE_EVENT_TYPE,
     ATTRIBUTE_TENANT_ID,
@@ -36,9 +36,6 @@ from claim_check.spec.wire_format import (
 )
 from claim_check.telemetry import span, trace_context
 lazy from claim_check.publish.extended_client_format import ExtendedClientFormat
-
-SMALL_BYTES: Final = 16 * KIB
-"""The largest inline payload that a batch prepares on the calling thread."""
 
 _COMPRESSION_BYTES: Final = len('"compression":"gzip","uncompressedLength"') - len('"contentLength"')
 

@@ -33,7 +33,8 @@ A direct upload from 0.1 keeps its key only while its object exists, so a later 
 A claim that arrives as a JSON string also keeps the fingerprint and the tenant that releases up to 0.3 stored for it.
 See `messages.payload_kinds.QuotedClaim` and `foreign.envelopes.QUOTED_TENANT`.
 
-Up to 0.21, an inbox key spelled a decoder's enum tenant as ``Tenant.ACME``. See `foreign.decoder` and `Inbox._key_of`.
+Up to 0.21, an inbox key spelled a decoder's enum tenant as ``Tenant.ACME``. See `foreign.decoder` and
+`inbox.former_keys`.
 
 ``tests/releases`` has samples of each release's data.
 """

@@ -7,7 +7,7 @@ import pytest
 
 from claim_check import AccessDenied, RetryLater, Unavailable
 from claim_check.drops.repeated_uploads import PLACEHOLDER_SECONDS
-from claim_check.inbox import Inbox
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox.rows import NEVER
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.spec import tables
@@ -430,7 +430,7 @@ def test_an_outage_while_linking_a_reupload_to_its_earlier_inbox_row_does_not_re
     world.deploy(None)
     world.upload(first)
     world.deploy("name")
-    monkeypatch.setattr(Inbox, call, fail_once)
+    monkeypatch.setattr(InboxRepairs, call, fail_once)
     world.upload(second)
     world.work()
     world.assert_loaded()

@@ -7,8 +7,9 @@ from random import Random
 import pytest
 
 from claim_check.errors import Conflict, ErrorCode, InvalidEnvelope
-from claim_check.inbox import UNLIMITED_ATTEMPTS, Inbox, Lease, Position
+from claim_check.inbox import UNLIMITED_ATTEMPTS, Lease, Position
 from claim_check.inbox.kept_messages import COPY_BYTES, KEPT_MESSAGE_BYTES, TOO_LARGE, encode_copy, shorten
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox.rows import ERASED, PAUSED, SKIPPED, WITHDRAWN
 from claim_check.messages.delivery import Delivery, MessageAttribute
 from claim_check.messages.envelope_codec import decode, encode, to_document
@@ -36,7 +37,7 @@ def delivery_of(envelope, **changes):
 def blocking_inbox(world, *, keep_messages=True):
     """That of a consumer without a dead-letter queue."""
     options = {"max_attempts": UNLIMITED_ATTEMPTS, "keep_messages": keep_messages, "runtime": world.clock.runtime()}
-    return Inbox(world.table, consumer=CONSUMER, ttl_seconds=TTL_SECONDS, **options)
+    return InboxRepairs(world.table, consumer=CONSUMER, ttl_seconds=TTL_SECONDS, **options)
 
 
 def stored_row(world, envelope, state, **changes):

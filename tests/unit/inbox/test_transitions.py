@@ -15,6 +15,7 @@ from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ErrorCode, InvalidPayload, LostLease, Unavailable, UnsupportedVersion, WorkerStopped
 from claim_check.inbox import Inbox, InboxRow, Lease, Position, Verdict
 from claim_check.inbox.kept_messages import encode_copy, shorten
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox.rows import (
     DELETED,
     ERASED,
@@ -52,7 +53,7 @@ def lease_of(row):
 class Transition(NamedTuple):
     """A change, the row that it starts from, the fields that it sets, and whether its guard has the lease."""
 
-    change: Callable[[Inbox, InboxRow], object]
+    change: Callable[[InboxRepairs, InboxRow], object]
     before: InboxRow
     after: dict
     guards_lease: bool = False
@@ -119,9 +120,9 @@ TRANSITIONS = {
     "reopen": Transition(
         Inbox.reopen, row_of("DEAD_LETTERING"), RENEWED | {"state": "FAILED", "lease_until": 0}, guards_lease=True
     ),
-    "rerun": Transition(Inbox.rerun, row_of("COMPLETED"), REOPENED_ROW | {"last_message": REOPENED}),
+    "rerun": Transition(InboxRepairs.rerun, row_of("COMPLETED"), REOPENED_ROW | {"last_message": REOPENED}),
     "rerun after a skip": Transition(
-        Inbox.rerun, row_of("COMPLETED", last_code=SKIPPED), REOPENED_ROW | {"last_message": REOPENED_AFTER_SKIP}
+        InboxRepairs.rerun, row_of("COMPLETED", last_code=SKIPPED), REOPENED_ROW | {"last_message": REOPENED_AFTER_SKIP}
     ),
     "skip": Transition(
         lambda inbox, row: inbox.skip(row, note="why"),

@@ -16,7 +16,7 @@ import pytest
 
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.handler.message import Message
-from claim_check.inbox import Inbox
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import decode
 from claim_check.payloads.objects import ListedObject
@@ -50,10 +50,10 @@ class Subscriber(Fakes):
 
     name: str = ""
 
-    def inbox(self, **options: Any) -> Inbox:
+    def inbox(self, **options: Any) -> InboxRepairs:
         """Its inbox, which remembers as long as the plan says."""
         options = {"max_attempts": 2, "table": None} | options
-        return Inbox(
+        return InboxRepairs(
             self.table,
             consumer=self.name,
             ttl_seconds=PLAN.days * DAY,

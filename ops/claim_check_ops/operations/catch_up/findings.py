@@ -10,7 +10,7 @@ from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.errors import ReadRefused
-from claim_check.inbox import Inbox
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.runtime import Runtime
 from claim_check.settings import DEDUPLICATING_MODES, ConsumerSettings, ProducerSettings
 from claim_check_ops.discovery.former_retention import former_retention_of
@@ -67,7 +67,7 @@ def catch_up(
                 on_file(file)
         on_progress(f"Compared {counted(sum(findings.counts.values()), 'file')}")
     if not dry_run and findings.has_work:  # a second pass, so that all warnings come first
-        inbox = Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds)
+        inbox = InboxRepairs(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds)
         for enqueued in accumulate(run.repair(inbox)):
             on_progress(f"Enqueued {counted(enqueued, 'file')}")
     if since is not None and since > run.runtime.now():

@@ -25,7 +25,8 @@ from claim_check.drops.file_rows import (
 from claim_check.drops.notifications import claim_of_stored, is_folder
 from claim_check.drops.repeated_uploads import why_not_replaced
 from claim_check.errors import AccessDenied, InvalidSetting, LostLease, Unavailable
-from claim_check.inbox import Inbox, InboxReader, InboxRow, Status
+from claim_check.inbox import InboxReader, InboxRow, Status
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox.rows import NEVER
 from claim_check.messages.delivery import MessageSender, OutgoingMessage
 from claim_check.messages.dropped_files import event_of
@@ -198,7 +199,7 @@ class CatchUp:
         self._check_loading_since(self._locations())
         yield from self._pages()
 
-    def repair(self, inbox: Inbox) -> Iterator[int]:
+    def repair(self, inbox: InboxRepairs) -> Iterator[int]:
         """After `pages`, compare again, call `enqueue` and `keep_forever`, and yield each page's missed count."""
         for files in self._pages():
             missed = [file for file in files if file.state == "missed"]
@@ -258,7 +259,7 @@ class CatchUp:
             return False
         return file.written_at < (self.first_row_at(file.location) or 0)
 
-    def keep_forever(self, files: Sequence[File], inbox: Inbox) -> None:
+    def keep_forever(self, files: Sequence[File], inbox: InboxRepairs) -> None:
         """Remove the expiry from the inbox rows of files that were loaded before ``once_per`` was set.
 
         The consumer removes the expiry too, but only when a file is uploaded again. By then the row may have expired,

@@ -19,7 +19,8 @@ from claim_check.dead_letters.backlog import Backlog
 from claim_check.dead_letters.bucket import S3DeadLetterArchive
 from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.errors import ClaimCheckError, InvalidSetting
-from claim_check.inbox import Inbox, InboxRow, InboxStore
+from claim_check.inbox import InboxRow, InboxStore
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox_stores import inbox_table
 from claim_check.messages.delivery import Delivery, MessageQueue, is_fifo, queue_name
 from claim_check.messages.payload_kinds import Inline
@@ -206,9 +207,9 @@ class DeadLetterQueue:
             return []
 
     @cached_property
-    def inbox_changes(self) -> Inbox:
+    def inbox_changes(self) -> InboxRepairs:
         ttl = self.settings.inbox_ttl_seconds
-        return Inbox(self.inbox, consumer=self.settings.consumer, ttl_seconds=ttl, runtime=self.runtime)
+        return InboxRepairs(self.inbox, consumer=self.settings.consumer, ttl_seconds=ttl, runtime=self.runtime)
 
     def watch_fifo_archive(self, on_read: Callable[[], object]) -> None:
         """From now on, call ``on_read`` for each object read from a FIFO archive. It can raise to end the read."""

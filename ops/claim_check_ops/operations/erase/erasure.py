@@ -13,7 +13,8 @@ from urllib.parse import urlsplit
 from claim_check.aws.session import shared
 from claim_check.dynamodb.inbox import DynamoDbInbox
 from claim_check.errors import InvalidSetting
-from claim_check.inbox import Inbox, InboxReader, InboxRow, Status
+from claim_check.inbox import InboxReader, InboxRow, Status
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox_stores import inbox_table
 from claim_check.outbox.rows import OutboxRow, OutboxStore
 from claim_check.outbox.wiring import outbox_table
@@ -257,7 +258,7 @@ class Erasure:
         # A consumer stores a message in its row again if the message could outlive the row. No message lives longer
         # than twice the inbox TTL, so an erased row with that TTL stays empty.
         seconds = 2 * max(consumer.inbox_ttl_seconds for consumer in self.consumers)
-        inboxes = {name: Inbox(store, consumer=name, ttl_seconds=seconds) for name in selection.consumers}
+        inboxes = {name: InboxRepairs(store, consumer=name, ttl_seconds=seconds) for name in selection.consumers}
         own = self._own_rows((row for row in rows if row.status is not Status.ERASED), selection, "inbox", table)
         rows = self._noting_payloads(self._known_rows(own))
         yield from self._each(rows, lambda row: inboxes[row.consumer].erase(row))
@@ -270,7 +271,7 @@ class Erasure:
 
     def _rejected(self, settings: ConsumerSettings) -> Iterator[int]:
         store = inbox_table(settings.inbox_table)
-        inbox = Inbox(store, consumer=settings.consumer, ttl_seconds=2 * settings.inbox_ttl_seconds)
+        inbox = InboxRepairs(store, consumer=settings.consumer, ttl_seconds=2 * settings.inbox_ttl_seconds)
         rows = list(rejected_rows(store, settings, self._selection, self._report))
         for row in rows:
             self._note_row_key(row.event_key)

@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from claim_check import inbox_stores
 from claim_check.errors import ClaimCheckError, ErrorCode, InvalidSetting
-from claim_check.inbox import Inbox, InboxRow, Status
+from claim_check.inbox import InboxRow, Status
 from claim_check.inbox.kept_messages import COPY_BYTES
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.limits import KIB
@@ -83,7 +84,7 @@ def skip_event(
     if not dry_run:
         text = f"{rows[0].failure.code}, skipped by {operator()}: {printable(note) or 'no note'}"
         clock = Runtime(now=lambda: now)  # so that `status` gives the same time for the group as the caller
-        inbox = Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds, runtime=clock)
+        inbox = InboxRepairs(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds, runtime=clock)
         inbox.skip(rows[0], note=text)
     return rows[0]
 

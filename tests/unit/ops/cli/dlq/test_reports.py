@@ -10,7 +10,7 @@ import pytest
 
 from claim_check import RetryLater
 from claim_check.errors import Unavailable
-from claim_check.inbox import Inbox
+from claim_check.inbox.repairs import InboxRepairs
 from claim_check.settings import ForeignMessages
 from claim_check.testing.clock import START
 from claim_check_ops.discovery.former_retention import former_retention
@@ -154,7 +154,7 @@ def test_the_json_of_a_deletion_has_its_warnings(world, command, monkeypatch):
     assert command.run("delete", f"--tenant={TENANT}", "--json")["warnings"] == []
     ((key, row),) = world.table.rows.items()
     world.table.rows[key] = replace(row, fingerprint=f"{row.fingerprint}@1/4200")
-    monkeypatch.setattr(Inbox, "mark_deleted", Mock(side_effect=Unavailable("throttled")))
+    monkeypatch.setattr(InboxRepairs, "mark_deleted", Mock(side_effect=Unavailable("throttled")))
     partial_load, inbox = command.run("delete", f"--tenant={TENANT}", "--go", "--json", code=1)["warnings"]
     assert "4,200" in partial_load
     assert inbox.startswith("The inbox could not be updated (throttled)")
