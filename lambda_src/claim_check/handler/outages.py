@@ -4,8 +4,9 @@ from collections.abc import Hashable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from claim_check.errors import CommitFailed, Unavailable
+from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, LostLease, Unavailable
 from claim_check.handler.commit import LostRace
+from claim_check.payloads.room import StartOver
 
 _CAUGHT_OUTAGE: Final = (
     "{} failed during an outage, and the error was caught, so nothing was committed. "
@@ -62,3 +63,9 @@ class Outages:
         if denial is None:
             raise Unavailable(_CAUGHT_OUTAGE.format(call))
         raise CommitFailed(_CAUGHT_DENIAL.format(denial))
+
+
+def is_interruption(error: BaseException) -> bool:
+    """Whether an error comes from the consumer or the infrastructure, rather than from the data being processed."""
+    is_refunded = isinstance(error, ConsumeError) and error.refunded
+    return is_refunded or isinstance(error, LostLease | DeadlineExceeded | StartOver)

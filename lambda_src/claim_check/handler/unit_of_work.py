@@ -17,11 +17,10 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final, NoReturn, Protocol
 
-from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, InvalidSetting, LostLease, PermanentError
+from claim_check.errors import CommitFailed, InvalidSetting, PermanentError
 from claim_check.handler.commit import LostRace
-from claim_check.handler.outages import Outages
+from claim_check.handler.outages import Outages, is_interruption
 from claim_check.messages.refusals import running_units
-from claim_check.payloads.room import StartOver
 from claim_check.runtime import Deadline
 lazy from claim_check.handler.loads.progress import Progress
 lazy from claim_check.handler.message import Message
@@ -283,9 +282,3 @@ def check_process(owner: int) -> None:
     """Raise if a forked process is using its parent's transaction. Call this before taking the transaction's locks."""
     if os.getpid() != owner:
         raise InvalidSetting(_OTHER_PROCESS)
-
-
-def is_interruption(error: BaseException) -> bool:
-    """Whether an error comes from the consumer or the infrastructure, rather than from the data being processed."""
-    is_refunded = isinstance(error, ConsumeError) and error.refunded
-    return is_refunded or isinstance(error, LostLease | DeadlineExceeded | StartOver)

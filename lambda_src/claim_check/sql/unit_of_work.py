@@ -19,7 +19,8 @@ from psycopg.pq import TransactionStatus
 
 from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting, RetryLater
 from claim_check.handler.decorated_writes import check_write
-from claim_check.handler.unit_of_work import UnitOfWork, check_process, is_interruption
+from claim_check.handler.outages import is_interruption
+from claim_check.handler.unit_of_work import UnitOfWork, check_process
 from claim_check.private_apis.psycopg_statements import check_statement_hook
 from claim_check.runtime import Deadline, LeasedDeadline, blocking_call
 from claim_check.sql.database import Connection, Database, one_round_trip

@@ -35,7 +35,8 @@ from claim_check.handler.loads.items import Batch, BatchSize, ItemSource, are_li
 from claim_check.handler.loads.kept_state import Call, KeptState, Stop
 from claim_check.handler.loads.progress import SKIP_FIX, START_OVER
 from claim_check.handler.orms.outside_writes import watching_batch
-from claim_check.handler.unit_of_work import SAME_ITEM, HandlerCall, UnitOfWork, is_interruption, unit_of
+from claim_check.handler.outages import is_interruption
+from claim_check.handler.unit_of_work import SAME_ITEM, HandlerCall, UnitOfWork, unit_of
 from claim_check.inbox.rows import Position
 from claim_check.spec.stored_formats import current_digest
 

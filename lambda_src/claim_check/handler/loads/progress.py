@@ -7,7 +7,7 @@ from typing import Any, Final, Protocol
 
 from claim_check.errors import InvalidPayload, InvalidSetting, WorkerStopped
 from claim_check.handler.call_loop import CallLoop, Paused
-from claim_check.handler.unit_of_work import is_interruption
+from claim_check.handler.outages import is_interruption
 from claim_check.inbox.rows import Position
 from claim_check.runtime import Deadline
 from claim_check.spec.stored_formats import is_of_load
