@@ -99,7 +99,7 @@ def test_a_construct_that_can_be_copied_imports_only_documented_names(construct)
 
 def test_the_fork_has_the_same_template_and_acknowledgments_as_the_package(fork):
     def built_with(source):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         key = kms.Alias.from_alias_name(stack, "Key", "alias/company")
         queue = source.MessageQueue(stack, "Queue", encryption_key=key, retention=days(7))
         logs = s3.Bucket(stack, "Logs")
@@ -137,7 +137,7 @@ def test_the_fork_has_the_same_template_and_acknowledgments_as_the_package(fork)
 )
 def test_the_fork_alone_refuses_the_same_retentions_as_the_package(fork, of_queue, of_bucket, override, rule):
     for source in (fork, package):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         source.PayloadBucket(stack, "Bucket", **of_bucket).retain_for(source.MessageQueue(stack, "Queue", **of_queue))
         if override:
             cfn_at(stack, override[0]).add_property_override(*override[1:])
@@ -145,13 +145,13 @@ def test_the_fork_alone_refuses_the_same_retentions_as_the_package(fork, of_queu
 
 
 def test_the_fork_alone_refuses_a_short_expiration_and_an_edit_that_outlasts_it(fork):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     payloads = fork.PayloadBucket(stack, "Bucket", expiration=days(RETENTION_DAYS - 1))
     payloads.retain_for(fork.MessageQueue(stack, "Queue"))
     with pytest.raises(RuntimeError, match=f"expiration = {RETENTION_DAYS - 1} d: must be at least {RETENTION_DAYS} d"):
         Template.from_stack(stack)
 
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = edited(fork.MessageQueue, "retention_period=self._retention", "retention_period=Duration.days(14)")
     fork.PayloadBucket(stack, "Bucket").retain_for(queue(stack, "Queue"))
     assert rules_broken_in(stack) == {"payload-retention"}
@@ -159,7 +159,7 @@ def test_the_fork_alone_refuses_a_short_expiration_and_an_edit_that_outlasts_it(
 
 def test_the_fork_and_the_package_compute_one_retention_from_all_their_queues_and_archives(fork):
     def built_with(source):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         bucket = source.PayloadBucket(stack, "Bucket")
         queue = source.MessageQueue(stack, "Queue", function_timeout=TIMEOUT)
         pipeline(stack, queue=queue, bucket=bucket)
@@ -175,7 +175,7 @@ def test_the_fork_and_the_package_compute_one_retention_from_all_their_queues_an
 
 
 def test_the_packages_rules_check_a_fork_in_the_same_app(fork):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = edited(fork.PayloadBucket, "enforce_ssl=True,\n                minimum_tls_version=1.2,", "")(
         stack, "Bucket"
     )
@@ -186,7 +186,7 @@ def test_the_packages_rules_check_a_fork_in_the_same_app(fork):
 
 @pytest.mark.parametrize("retention_days, rules", [(4, set()), (14, {"payload-retention", "row-retention"})])
 def test_a_copied_inbox_is_checked_like_the_original(retention_days, rules):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     inbox = edited(package.InboxTable, "class InboxTable(", "class InboxTable(  # a copy\n")(stack, "Inbox")
     tested = pipeline(stack, inbox=inbox)
     cfn_at(tested.queue, "Queue").add_property_override("MessageRetentionPeriod", retention_days * 86_400)
@@ -196,7 +196,7 @@ def test_a_copied_inbox_is_checked_like_the_original(retention_days, rules):
 @pytest.mark.parametrize("factor, rules", [(2, set()), (0, {"visibility-too-short"})])
 def test_the_visibility_factor_is_changed_in_the_construct_alone(fork, factor, rules):
     queue = edited(fork.MessageQueue, "_VISIBILITY_FACTOR: Final = 6", f"_VISIBILITY_FACTOR: Final = {factor}")
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = pipeline(stack, queue=queue(stack, "Queue", function_timeout=TIMEOUT))
     assert tested.queue.visibility_timeout.to_minutes() == 3 * factor
     assert rules_broken_in(stack) == rules
@@ -214,7 +214,7 @@ def test_constructs_share_their_facts_and_are_checked_in_a_stack_that_was_given_
 
 
 def test_an_error_that_both_the_fork_and_the_package_find_is_printed_once(fork):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     for source in (fork, package):
         source.MessageQueue(stack, source.__name__, visibility_timeout=cdk.Duration.minutes(1))
     for _ in range(2):
@@ -245,7 +245,7 @@ def properties_at(stack, path):
     ],
 )
 def test_an_edit_of_a_queue_arrives_in_the_template(old, new, has_pipeline, where, expected):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = edited(package.MessageQueue, old, new)(stack, "Queue")
     if has_pipeline:
         pipeline(stack, queue=queue)
@@ -269,7 +269,7 @@ def test_an_edit_of_a_queue_arrives_in_the_template(old, new, has_pipeline, wher
     ],
 )
 def test_an_edit_of_a_queue_that_breaks_a_pipeline_is_refused_with_its_cause(old, new, rule, cause):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, queue=edited(package.MessageQueue, old, new)(stack, "Queue"))
     errors = all_errors_of(stack)
     assert {found for found, _ in errors} == {rule}
@@ -277,14 +277,14 @@ def test_an_edit_of_a_queue_that_breaks_a_pipeline_is_refused_with_its_cause(old
 
 
 def test_the_fork_alone_refuses_a_name_that_its_dlq_would_reject(fork):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     edited(fork.MessageQueue, "queue_name=name", "queue_name='orders'")(stack, "Queue")
     assert rules_broken_in(stack) == {"dead-letter-queue"}
 
 
 def test_the_advised_receive_count_fits_a_short_retention(fork):
     def errors_with(**count):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         fork.MessageQueue(stack, "Queue", function_timeout=TIMEOUT, retention=cdk.Duration.hours(1), **count)
         return [text for _, text in all_errors_of(stack)]
 
@@ -294,14 +294,14 @@ def test_the_advised_receive_count_fits_a_short_retention(fork):
 
 @pytest.mark.parametrize("hours, is_advised", [(6, True), (1, False)])
 def test_a_shorter_outage_is_advised_only_if_it_needs_fewer_receives(hours, is_advised):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = package.MessageQueue(stack, "Queue", max_receive_count=5, outage=cdk.Duration.hours(hours))
     pipeline(stack, queue=queue)
     assert ("shorter outage" in str(all_errors_of(stack))) is is_advised
 
 
 def test_a_transition_to_an_archive_is_refused_as_one(fork):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = fork.PayloadBucket(stack, "Bucket", lifecycle_rules=[s3.LifecycleRule(transitions=GLACIER)])
     bucket.retain_for(fork.MessageQueue(stack, "Queue"))
     with pytest.raises(RuntimeError, match=r"30 d until it archives objects.*Fix: remove the transition"):
@@ -309,7 +309,7 @@ def test_a_transition_to_an_archive_is_refused_as_one(fork):
 
 
 def test_a_pipeline_leaves_a_visibility_timeout_that_was_set_on_the_cloudformation_resource():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = package.MessageQueue(stack, "Queue")
     cfn_at(queue, "Queue").visibility_timeout = 1800
     pipeline(stack, queue=queue)
@@ -317,7 +317,7 @@ def test_a_pipeline_leaves_a_visibility_timeout_that_was_set_on_the_cloudformati
 
 
 def test_a_pipeline_that_is_given_the_plain_queue_reads_the_current_defaults(fork):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = fork.MessageQueue(stack, "Queue", function_timeout=TIMEOUT)
     variables = without_function(stack, queue=queue.queue).consumer_environment()
     assert (variables["CLAIM_CHECK_VISIBILITY_SECONDS"], variables["CLAIM_CHECK_MAX_RECEIVE_COUNT"]) == (
@@ -328,7 +328,7 @@ def test_a_pipeline_that_is_given_the_plain_queue_reads_the_current_defaults(for
 
 @pytest.mark.parametrize("value, policy, expected", [(False, "retain", False), (True, "destroy", True)])
 def test_an_edit_of_the_inboxs_deletion_protection_arrives_in_the_template(value, policy, expected):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     inbox = edited(package.InboxTable, "deletion_protection=None", f"deletion_protection={value}")(stack, "Inbox")
     without_function(stack, inbox=inbox)
     getattr(cdk.RemovalPolicies.of(inbox), policy)()
@@ -352,7 +352,7 @@ def test_the_last_releases_copies_give_the_same_template_beside_the_package():
     folder = files_of(NEWEST, "constructs") / "constructs" / "claim_check_cdk"
 
     def built_with(queue, bucket, inbox):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         parts = {"queue": queue(stack, "Queue"), "inbox": inbox(stack, "Inbox"), "bucket": bucket(stack, "Bucket")}
         package.PipelineDashboard(stack, "Dashboard", pipeline=pipeline(stack, **parts))
         return Template.from_stack(stack).to_json()

@@ -31,7 +31,7 @@ from tests.support.waiting import wait_until
 
 def test_the_advised_filter_and_attribute_admit_foreign_messages_but_no_other_tenant(embedded_aws):
     def subscribed(filters):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         subscriber = without_function(stack, tenants=[TENANT], foreign=ForeignMessages(tenant_id=TENANT))
         subscriber.subscribe(sns.Topic(stack, "Topic"), filters=filters)
         return stack
@@ -62,7 +62,7 @@ def test_an_owner_who_merges_the_advised_configuration_keeps_the_other_notificat
     current = [{"QueueArn": photos_arn, "Events": ["s3:ObjectCreated:*"], "Filter": photos}]
     aws.s3.create_bucket(Bucket=bucket)
 
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     imported = s3.Bucket.from_bucket_name(stack, "Theirs", bucket)
     handlers = {"apply_put": HANDLER, "apply_delete": HANDLER, "handler_package": PACKAGE}
     with pytest.raises(InvalidSettingsError, match="merge this into the bucket's current configuration") as caught:

@@ -80,12 +80,12 @@ def days_kept(stack):
 
 @pytest.fixture(scope="module")
 def deployed():
-    return Stack.of(pipeline(make_stack(flags=False, bundling=False)))
+    return Stack.of(pipeline(make_stack(bare=True)))
 
 
 def test_a_second_subscriber_reads_the_deployed_bucket_with_its_key():
     def first_subscriber():
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         topic = sns.Topic(stack, "Events")
         first = without_function(stack, "First", encryption_key=kms.Key(stack, "Key"))
         first.subscribe(topic)
@@ -109,15 +109,15 @@ def test_a_second_subscriber_reads_the_deployed_bucket_with_its_key():
 
 def test_an_audit_term_keeps_data_longer_in_the_deployed_bucket_and_inbox(deployed):
     advice = "retention_terms=RetentionTerms(audit="
-    mistaken = make_stack(flags=False, bundling=False)
+    mistaken = make_stack(bare=True)
     tested = pipeline(mistaken)
     tested.inbox.table.node.default_child.add_property_override("TimeToLiveSpecification.Enabled", "false")
     tested.bucket.bucket.node.default_child.add_property_deletion_override("LifecycleConfiguration")
     assert [advice in text for text in errors_of(mistaken, "(row-retention|payload-expiry)")] == [True, True]
     with pytest.raises(TypeError, match=re.escape(f"Fix: pass {advice}")):
-        pipeline(make_stack(flags=False, bundling=False), expiration=Duration.days(129))
+        pipeline(make_stack(bare=True), expiration=Duration.days(129))
 
-    after = make_stack(flags=False, bundling=False)
+    after = make_stack(bare=True)
     pipeline(after, retention_terms=RetentionTerms(audit=Duration.days(90)))
 
     assert changes(deployed, after) == {"LifecycleConfiguration"}
@@ -126,7 +126,7 @@ def test_an_audit_term_keeps_data_longer_in_the_deployed_bucket_and_inbox(deploy
 
 def test_the_bucket_and_inbox_keep_their_period_when_their_last_pipeline_is_removed():
     def stateful_stack(period=None):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         bucket = PayloadBucket(stack, "Payloads", expiration=period)
         inbox = InboxTable(stack, "Inbox", time_to_live=period)
         return stack, {
@@ -153,7 +153,7 @@ def test_the_bucket_and_inbox_keep_their_period_when_their_last_pipeline_is_remo
 
 
 def test_constructs_with_exact_times_can_take_over_the_deployed_bucket_and_inbox(deployed):
-    after = make_stack(flags=False, bundling=False)
+    after = make_stack(bare=True)
     parts = stand_in(after)
     year = Duration.days(365)
     pipeline(
@@ -167,13 +167,13 @@ def test_constructs_with_exact_times_can_take_over_the_deployed_bucket_and_inbox
 
 
 def test_versioning_and_a_receive_count_can_be_set_on_the_deployed_resources(deployed):
-    mistaken = make_stack(flags=False, bundling=False)
+    mistaken = make_stack(bare=True)
     tested = pipeline(mistaken)
     cfn_at(tested, "Bucket/Bucket").add_property_override("VersioningConfiguration.Status", "Enabled")
     cfn_at(tested, "Queue/Queue").add_property_override("RedrivePolicy.maxReceiveCount", 200)
     assert [KEEP_THE_ID in text for text in errors_of(mistaken, "(versioning|receive-count)")] == [True, True]
 
-    after = make_stack(flags=False, bundling=False)
+    after = make_stack(bare=True)
     parts = stand_in(after)
     queue = MessageQueue(parts, "Queue", function_timeout=TIMEOUT, max_receive_count=200)
     pipeline(after, queue=queue, bucket=PayloadBucket(parts, "Bucket", versioned=True))
@@ -183,11 +183,11 @@ def test_versioning_and_a_receive_count_can_be_set_on_the_deployed_resources(dep
 
 
 def test_uploads_get_longer_to_confirm_in_the_deployed_bucket(deployed):
-    mistaken = make_stack(flags=False, bundling=False)
+    mistaken = make_stack(bare=True)
     with pytest.raises(InvalidSettingsError, match=KEEP_THE_ID):
         UploadApi(mistaken, "Uploads", pipeline=pipeline(mistaken), confirm_within=Duration.days(10))
 
-    after = make_stack(flags=False, bundling=False)
+    after = make_stack(bare=True)
     bucket = PayloadBucket(stand_in(after), "Bucket", unconfirmed_expiration=Duration.days(11))
     UploadApi(after, "Uploads", pipeline=pipeline(after, bucket=bucket), confirm_within=Duration.days(10))
 
@@ -222,7 +222,7 @@ def test_an_ingest_watches_another_stacks_unnamed_bucket_without_replacing_it():
 
 
 def forked(retry_for, *, scope=stand_in, **queue_options):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = MessageQueue(scope(stack), "Queue", function_timeout=TIMEOUT, **queue_options)
     pipeline(stack, queue=queue, retry_for=retry_for)
     return stack
@@ -241,7 +241,7 @@ def forked(retry_for, *, scope=stand_in, **queue_options):
 def test_a_forked_queue_keeps_the_deployed_retention_with_the_deployed_values(hours, moved):
     retry_for = Duration.hours(hours)
     retention = moved.get("dead_letter_retention", Duration.days(10))
-    before = make_stack(flags=False, bundling=False)
+    before = make_stack(bare=True)
     count = pipeline(before, retry_for=retry_for, retention=retention, **moved).queue.max_receive_count
 
     after = forked(retry_for, max_receive_count=count, retention=retention, **moved)
@@ -255,11 +255,11 @@ def test_a_worker_takes_over_from_a_function_with_the_deployed_retention():
     options = {"retry_for": Duration.hours(1), "timeout": Duration.minutes(15)}
 
     def with_worker(make_pipeline, **more):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         add_worker(make_pipeline(stack, **options, **more), make_service(stack, vpc=imported_vpc(stack)))
         return stack
 
-    before = make_stack(flags=False, bundling=False)
+    before = make_stack(bare=True)
     retention = Duration.days(6)
     pipeline(before, retention=retention, **options)
     with pytest.raises(InvalidSettingsError, match="handler"):
@@ -271,7 +271,7 @@ def test_a_worker_takes_over_from_a_function_with_the_deployed_retention():
 
 def test_alarms_and_a_partner_share_the_topics_deployed_policy():
     def with_policy(*principals):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         topic = sns.Topic(stack, "Pages")
         statement = iam.PolicyStatement(
             actions=["sns:Publish"], resources=[topic.topic_arn], principals=list(principals)
@@ -296,8 +296,8 @@ def test_alarms_and_a_partner_share_the_topics_deployed_policy():
 
 def test_a_retention_beyond_the_sqs_limit_leads_to_an_audit_term_that_replaces_nothing():
     with pytest.raises(InvalidSettingsError, match=r"retention = 365 d.*RetentionTerms\(audit="):
-        pipeline(make_stack(flags=False, bundling=False), retention=Duration.days(365))
-    before, after = make_stack(flags=False, bundling=False), make_stack(flags=False, bundling=False)
+        pipeline(make_stack(bare=True), retention=Duration.days(365))
+    before, after = make_stack(bare=True), make_stack(bare=True)
     pipeline(before)
     pipeline(after, retention_terms=RetentionTerms(audit=Duration.days(365)))
     assert changes(before, after) == {"LifecycleConfiguration"}

@@ -23,11 +23,11 @@ EXPANDING = {"max_payload": Size.mebibytes(20), "expansion_factor": 10}
 
 
 def function(**options):
-    pipeline(make_stack(flags=False, bundling=False), **{"batch_size": 10} | options)
+    pipeline(make_stack(bare=True), **{"batch_size": 10} | options)
 
 
 def worker(**options):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     service = make_service(stack, vpc=imported_vpc(stack), memory_limit_mib=512, ephemeral_storage_gib=30)
     add_worker(without_function(stack, **options), service)
     return stack
@@ -66,7 +66,7 @@ def test_a_worker_whose_share_of_the_storage_is_too_small_is_told_to_raise_that_
 
 
 def test_concurrent_records_can_exceed_ten_if_the_batch_size_is_a_parameter():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     batch_size = CfnParameter(stack, "BatchSize", type="Number").value_as_number
     pipeline(stack, batch_size=batch_size, max_batching_window=Duration.seconds(5), concurrent_records=20)
     variables = only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]

@@ -54,7 +54,7 @@ def test_only_the_wildcards_that_the_app_grants_are_reported(references):
 
 
 def test_a_stream_grant_does_not_hide_the_wildcard_in_a_policy_of_the_app():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     outbox = Outbox(stack, "Outbox", destinations={"orders": without_function(stack)})
     (table,) = (part for part in outbox.node.find_all() if isinstance(part, OutboxTable))
     statement = iam.PolicyStatement(actions=["s3:DeleteObject"], resources=["*"])
@@ -63,7 +63,7 @@ def test_a_stream_grant_does_not_hide_the_wildcard_in_a_policy_of_the_app():
 
 
 def test_a_bucket_can_get_another_logical_id_after_a_grant_in_another_stack():
-    data = make_stack(flags=False, bundling=False)
+    data = make_stack(bare=True)
     shop = cdk.Stack(data.node.root, "Shop")
     payloads = PayloadBucket(data, "Payloads", expiration=cdk.Duration.days(40))
     payloads.grant_read(role_in(shop))

@@ -57,7 +57,7 @@ EXPORTS = [getattr(claim_check_cdk, name) for name in claim_check_cdk.__all__]
 @pytest.mark.parametrize("value", ["0.1", 0.1])
 @pytest.mark.parametrize("depth", [0, 1])
 def test_the_compatibility_key_is_an_error_on_a_stack_or_a_scope_in_it(value, depth):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     scope = Construct(stack, "Scope") if depth else stack
     scope.node.set_context("claim-check:compatibility", value)
     with pytest.raises(InvalidSettingsError, match=r'can delete stored data. Fix: .* "Start from 0.1"'):
@@ -69,6 +69,4 @@ def test_every_construct_refuses_the_compatibility_key(construct):
     parameters = list(inspect.signature(construct.__init__).parameters.values())[3:]
     required = {one.name: None for one in parameters if one.default is one.empty and one.kind is not one.VAR_KEYWORD}
     with pytest.raises(InvalidSettingsError, match="claim-check:compatibility"):
-        construct(
-            make_stack(flags=False, bundling=False, context={"claim-check:compatibility": "0.1"}), "Tested", **required
-        )
+        construct(make_stack(bare=True, context={"claim-check:compatibility": "0.1"}), "Tested", **required)

@@ -46,7 +46,7 @@ pytestmark = pytest.mark.slow
 )
 def test_an_unsupported_cdk_argument_raises_a_type_error_with_the_alternative(construct, argument, fix):
     with pytest.raises(TypeError, match=f"{construct.__name__}.* unexpected keyword argument '{argument}'") as caught:
-        construct(make_stack(flags=False, bundling=False), "Tested", **{argument: "value"})
+        construct(make_stack(bare=True), "Tested", **{argument: "value"})
     assert f"Fix: {fix}" in str(caught.value)
 
 
@@ -61,9 +61,9 @@ def test_an_unsupported_cdk_argument_raises_a_type_error_with_the_alternative(co
 )
 def test_a_likely_guess_raises_an_error_that_names_a_value_that_works(argument, guess, fix, corrected):
     with pytest.raises(InvalidSettingsError) as caught:
-        pipeline(make_stack(flags=False, bundling=False), **{argument: guess})
+        pipeline(make_stack(bare=True), **{argument: guess})
     assert fix in str(caught.value)
-    pipeline(make_stack(flags=False, bundling=False), **{argument: corrected})
+    pipeline(make_stack(bare=True), **{argument: corrected})
 
 
 def test_a_missing_on_poison_raises_an_error_that_lists_the_choices():
@@ -73,11 +73,11 @@ def test_a_missing_on_poison_raises_an_error_that_lists_the_choices():
 
 def test_an_unknown_argument_raises_pythons_usual_type_error():
     with pytest.raises(TypeError, match=r"unexpected keyword argument 'zebra'$"):
-        PayloadBucket(make_stack(flags=False, bundling=False), "Tested", zebra=1)
+        PayloadBucket(make_stack(bare=True), "Tested", zebra=1)
 
 
 def test_queue_and_bucket_names_can_be_set_by_passing_your_own_queue_and_bucket():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = MessageQueue(stack, "Queue", queue_name="orders", function_timeout=cdk.Duration.minutes(3))
     bucket = PayloadBucket(stack, "Payloads", bucket=s3.Bucket(stack, "Bucket", bucket_name="payloads"))
     pipeline(stack, queue=queue, bucket=bucket)
@@ -89,11 +89,11 @@ def test_queue_and_bucket_names_can_be_set_by_passing_your_own_queue_and_bucket(
 @pytest.mark.parametrize("argument, caveat", [("queue_name", "encryption_key"), ("bucket_name", "protections")])
 def test_passing_a_queue_name_or_bucket_name_raises_an_error_with_a_security_caveat(argument, caveat):
     with pytest.raises(TypeError, match=caveat):
-        ClaimCheckPipeline(make_stack(flags=False, bundling=False), "Tested", **{argument: "value"})
+        ClaimCheckPipeline(make_stack(bare=True), "Tested", **{argument: "value"})
 
 
 def test_a_bucket_named_through_the_documented_override_keeps_its_protections():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack).bucket.bucket.node.default_child.bucket_name = "payloads"
     blocked = {"PublicAccessBlockConfiguration": Match.object_like({"BlockPublicPolicy": True})}
     Template.from_stack(stack).has_resource_properties("AWS::S3::Bucket", {"BucketName": "payloads", **blocked})
@@ -101,13 +101,13 @@ def test_a_bucket_named_through_the_documented_override_keeps_its_protections():
 
 
 def test_the_reconciler_rejects_a_plain_bucket_and_suggests_payload_bucket():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     with pytest.raises(InvalidSettingsError, match=r"PayloadBucket\(scope, id, bucket=…\)"):
         Reconciler(stack, "Tested", name="tested", bucket=s3.Bucket(stack, "Bucket"), consumers=[pipeline(stack)])
 
 
 def test_only_a_pipeline_is_told_to_call_add_consumer():
     with pytest.raises(TypeError, match=r"the role that the construct creates\.$"):
-        Reconciler(make_stack(flags=False, bundling=False), "Tested", role=None)
+        Reconciler(make_stack(bare=True), "Tested", role=None)
     with pytest.raises(TypeError, match="add_consumer"):
-        ClaimCheckPipeline(make_stack(flags=False, bundling=False), "Tested", role=None)
+        ClaimCheckPipeline(make_stack(bare=True), "Tested", role=None)

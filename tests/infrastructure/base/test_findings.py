@@ -39,7 +39,7 @@ REPORTERS = {
 
 @pytest.mark.parametrize("removed, is_checked", [("Part", False), ("Group", False), ("Other", True)])
 def test_a_record_is_checked_only_while_its_construct_is_in_the_app(removed, is_checked):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     group = Construct(stack, "Group")
     Construct(stack, "Other")
     record(Construct(group, "Part"), Wrong(stack))
@@ -53,7 +53,7 @@ def acknowledge(scope, finding_id="claim-check:key-filter"):
 
 @pytest.mark.parametrize("reporter", REPORTERS)
 def test_an_error_fails_synthesis_unless_its_own_id_is_acknowledged_above_it(reporter):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     construct = Construct(stack, "Tested")
     for _ in range(2):
         REPORTERS[reporter](construct)
@@ -66,7 +66,7 @@ def test_an_error_fails_synthesis_unless_its_own_id_is_acknowledged_above_it(rep
 @pytest.mark.parametrize("is_early", [True, False])
 @pytest.mark.parametrize("level", ["app", "stack", "construct"])
 def test_an_acknowledgment_accepts_an_error_wherever_and_whenever_it_is_made(reporter, is_early, level):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     construct = Construct(stack, "Tested")
     scope = {"app": stack.node.root, "stack": stack, "construct": construct}[level]
     steps = [lambda: acknowledge(scope), lambda: REPORTERS[reporter](construct)]
@@ -77,14 +77,14 @@ def test_an_acknowledgment_accepts_an_error_wherever_and_whenever_it_is_made(rep
 
 
 def test_a_rule_fails_its_own_stage_for_a_construct_that_has_been_synthesized_with_another():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     earlier = cdk.Stack(cdk.Stage(stack.node.root, "Stage"), "Earlier")
     record(stack, Wrong(earlier))
     assert all_errors_of(stack) == [("key-filter", "Wrong. [ack: claim-check:key-filter]")]
 
 
 def test_warnings_and_info_messages_do_not_fail_synthesis():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     report(stack, "cors", "Check it.")
     report(stack, "route-order", "Good to know.")
     assert rules_of(stack) == {"cors"}

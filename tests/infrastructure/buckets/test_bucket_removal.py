@@ -127,7 +127,7 @@ def test_the_auto_delete_function_gets_the_permissions_boundary_and_passes_cdk_n
     ],
 )
 def test_a_key_must_be_retained_with_a_queue_or_secret(build, kept):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     key = kms.Key(stack, "Key", removal_policy=cdk.RemovalPolicy.DESTROY)
     build(stack, key)
     assert any(f"'{kept}' is retained" in error for error in errors_of(stack, "key-removal"))

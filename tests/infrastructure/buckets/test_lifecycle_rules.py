@@ -104,7 +104,7 @@ def rule_for_dropped_files(stack):
     ],
 )
 def test_a_rule_that_is_too_short_is_an_error(build):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     build(stack)
     with pytest.raises(RuntimeError, match=r"(?s)at least \d+ d.*claim-check:payload-retention"):
         Template.from_stack(stack)
@@ -112,7 +112,7 @@ def test_a_rule_that_is_too_short_is_an_error(build):
 
 @pytest.mark.parametrize("size, count", [(None, 0), (1_000_000, 1)])
 def test_a_rule_with_a_size_filter_does_not_count_as_expiring_the_payloads(size, count):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     rule = s3.CfnBucket.RuleProperty(
         status="Enabled", prefix="payloads/tenants/", expiration_in_days=90, object_size_greater_than=size
     )
@@ -123,7 +123,7 @@ def test_a_rule_with_a_size_filter_does_not_count_as_expiring_the_payloads(size,
 
 @pytest.mark.parametrize("is_wrapped, prefix", [(False, "payloads/tenants/"), (True, "payloads/")])
 def test_a_plain_bucket_expires_only_the_keys_that_the_library_writes(is_wrapped, prefix):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(stack, "Files")
     without_function(stack, bucket=PayloadBucket(stack, "Payloads", bucket=bucket) if is_wrapped else bucket)
     (rule,) = only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"]
@@ -162,7 +162,7 @@ def moved_and_expired(stack):
     ],
 )
 def test_large_payloads_move_after_their_first_delivery_if_32_days_remain(arguments, expected):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     without_function(stack, **arguments)
     assert moved_and_expired(stack) == expected
 
@@ -245,20 +245,20 @@ def with_overridden_expiry(_stack, first):
     ],
 )
 def test_the_move_follows_what_the_app_adds_to_the_pipeline(extend, expected):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     extend(stack, without_function(stack))
     assert moved_and_expired(stack) == expected
 
 
 @pytest.mark.parametrize("arguments", [{"cold_storage": False}, {"expiration": days(RETENTION_DAYS)}])
 def test_a_payload_buckets_own_arguments_prevent_the_move(arguments):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     payloads(stack, **arguments)
     assert moved_and_expired(stack) == (RETENTION_DAYS,)
 
 
 def test_the_move_comes_after_a_rule_that_an_override_appends_and_causes_no_finding():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     own = {"Id": "own", "Status": "Enabled", "Prefix": "reports/", "ExpirationInDays": 1}
     payloads(stack).node.default_child.add_property_override("LifecycleConfiguration.Rules.3", own)
     *_, appended, move = rules_in(stack)
@@ -266,7 +266,7 @@ def test_the_move_comes_after_a_rule_that_an_override_appends_and_causes_no_find
 
 
 def test_a_payload_bucket_that_has_only_a_foreign_reader_asks_for_a_queue():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     foreign = ForeignMessages(tenant_id="acme", event_type="Sent", buckets=[PayloadBucket(stack, "Payloads").bucket])
     without_function(stack, foreign=foreign)
     with pytest.raises(RuntimeError, match="there is no queue to compute it from"):
@@ -275,7 +275,7 @@ def test_a_payload_bucket_that_has_only_a_foreign_reader_asks_for_a_queue():
 
 def test_turning_the_move_off_updates_a_nested_stack():
     def template_url(**arguments):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         payloads(cdk.NestedStack(stack, "Nested"), **arguments)
         return only(Template.from_stack(stack), "AWS::CloudFormation::Stack")["TemplateURL"]
 

@@ -433,7 +433,7 @@ def test_too_short_an_expiration_fails_synthesis_for_an_imported_bucket_too() ->
 
 
 def test_the_rule_for_your_own_bucket_keeps_noncurrent_versions_as_long_as_payloads() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(stack, "Own", versioned=True)
     PayloadBucket(stack, "Payloads", bucket=bucket, expiration=cdk.Duration.days(90))
     (properties,) = resources(Template.from_stack(stack), "AWS::S3::Bucket").values()
@@ -561,7 +561,7 @@ def test_an_imported_bucket_can_be_given_its_request_metrics_id() -> None:
 
 @pytest.mark.parametrize("versioned, rules", [(False, {"versioning"}), (True, set())])
 def test_a_lock_retention_is_reported_until_the_bucket_is_versioned(versioned: bool, rules: set[str]) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     days = cdk.Duration.days(40)
     lock = s3.ObjectLockRetention.governance(days)
     PayloadBucket(stack, "Payloads", expiration=days, object_lock_retention=lock, versioned=versioned)

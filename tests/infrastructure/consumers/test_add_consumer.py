@@ -241,7 +241,7 @@ def test_a_misspelled_attribute_raises_the_usual_attribute_error() -> None:
 
 
 def test_the_lazy_environment_of_a_function_is_not_computed_when_it_is_added() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline = without_alarms(stack, "Scans")
     variables = pipeline.producer_environment()
     own = function(stack)
@@ -304,7 +304,7 @@ def test_event_source_options_are_rejected_for_a_worker():
 
 
 def test_another_function_can_read_the_queue_of_a_paused_consumer():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     paused = ClaimCheckPipeline(stack, "Orders", handler=HANDLER, alarms=False, event_source_options={"enabled": False})
     make_function(stack).add_event_source_mapping("Old", event_source_arn=paused.queue.queue.queue_arn)
     Template.from_stack(stack).resource_count_is("AWS::Lambda::EventSourceMapping", 2)
@@ -348,20 +348,20 @@ GRANTS = {
 
 @pytest.mark.parametrize("grant", GRANTS.values(), ids=GRANTS)
 def test_recursive_loops_are_allowed_for_a_handler_that_can_publish_to_its_own_queue(grant):
-    pipeline = pipeline_in(make_stack(flags=False, bundling=False))
+    pipeline = pipeline_in(make_stack(bare=True))
     grant(pipeline)
     assert recursive_loop_of(pipeline) == "Allow"
 
 
 def test_synthesis_reports_that_it_allowed_a_recursive_loop():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline = pipeline_in(stack)
     pipeline.grant_publish(pipeline.function)
     assert len(notes_of(stack, "RecursiveLoop = Allow")) == 1
 
 
 def test_recursion_is_allowed_when_a_lambda_alias_publishes_to_and_consumes_from_one_pipeline():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = MessageQueue(cdk.Stack(stack.node.root, "Data"), "Queue", function_timeout=cdk.Duration.minutes(3))
     pipeline = ClaimCheckPipeline(stack, "Pipeline", queue=queue)
     alias = looping_function(stack).add_alias("live")
@@ -372,7 +372,7 @@ def test_recursion_is_allowed_when_a_lambda_alias_publishes_to_and_consumes_from
 
 @pytest.mark.parametrize("way", ["argument", "override"])
 def test_an_explicit_recursive_loop_setting_takes_precedence(way):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     options = {"recursive_loop": lambda_.RecursiveLoop.TERMINATE} if way == "argument" else {}
     pipeline = pipeline_in(stack, function_options=options)
     pipeline.grant_publish(pipeline.function)
@@ -383,7 +383,7 @@ def test_an_explicit_recursive_loop_setting_takes_precedence(way):
 
 
 def test_loop_detection_stays_on_for_a_function_that_publishes_to_another_pipeline():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     first = pipeline_in(stack, "First")
     second = pipeline_in(stack, "Second")
     second.grant_publish(first.function)

@@ -66,7 +66,7 @@ def test_a_new_library_layer_publishes_a_new_version(monkeypatch):
     def version(digest):
         asset = SimpleNamespace(path=PACKAGE, digest=digest)
         monkeypatch.setattr("claim_check_cdk.functions.library_layer.build_asset", lambda *_, **__: asset)
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         function = make_function(stack, timeout=cdk.Duration.minutes(3), memory_size=512)
         without_function(stack).add_consumer(function.add_alias("live"), library_layer=True)
         return list(resources(Template.from_stack(stack), "AWS::Lambda::Version"))
@@ -174,7 +174,7 @@ def test_what_cannot_take_over_the_mapping_is_rejected():
 
 def test_replacing_the_queue_publishes_new_versions_of_its_consumer_and_its_producer():
     def versions(queue_name):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         queue = MessageQueue(stack, "Orders", queue_name=queue_name, function_timeout=cdk.Duration.minutes(3))
         pipeline = without_function(stack, handler=HANDLER, queue=queue)
         producer = make_function(stack)

@@ -317,7 +317,7 @@ def test_a_service_with_auto_scaling_is_rejected_and_left_unchanged():
 
 @pytest.mark.parametrize("enabled, is_consumer, warnings", [(True, False, 1), (False, False, 0), (True, True, 0)])
 def test_a_function_that_takes_the_workers_messages_is_an_error(enabled, is_consumer, warnings):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline = ClaimCheckPipeline(stack, "Scans", alarms=False)
     add_worker(pipeline, make_service(stack))
     environment = pipeline.consumer_environment() if is_consumer else {}
@@ -332,7 +332,7 @@ def test_a_function_that_takes_the_workers_messages_is_an_error(enabled, is_cons
 @pytest.mark.slow
 def test_a_tasks_memory_can_be_given_in_gigabytes():
     def budget(memory):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         task = ecs.TaskDefinition(
             stack, "Task", compatibility=ecs.Compatibility.FARGATE, cpu="1 vCPU", memory_mib=memory
         )

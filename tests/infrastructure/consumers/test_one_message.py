@@ -64,7 +64,7 @@ def pipeline_with_window_token(stack):
 
 
 def template_of(create, **arguments):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     create(stack, **arguments)
     return Template.from_stack(stack)
 
@@ -89,7 +89,7 @@ def store_in(stack):
 @pytest.mark.parametrize("create", [pipeline, own_function, ingest])
 @pytest.mark.parametrize("arguments, batch_size, mode", [({}, 1, ONE_MESSAGE), ({"batch_size": 10}, 10, THREADS)])
 def test_the_batch_size_decides_the_mode_that_the_library_loads(create, arguments, batch_size, mode):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     create(stack, **arguments)
     template = Template.from_stack(stack)
     assert only(template, MAPPING)["BatchSize"] == batch_size
@@ -122,7 +122,7 @@ def test_a_consumer_that_chose_threads_is_told_so(create, arguments):
     [{"batch_size": 1}, {"batch_size": None}, {"concurrent_records": 1}, {"max_batching_window": Duration.seconds(0)}],
 )
 def test_arguments_that_fit_one_message_keep_that_mode(arguments):
-    tested = ClaimCheckPipeline(make_stack(flags=False, bundling=False), "Pipeline", alarms=False, **arguments)
+    tested = ClaimCheckPipeline(make_stack(bare=True), "Pipeline", alarms=False, **arguments)
     assert mode_in(tested.consumer_environment()) == ONE_MESSAGE
 
 
@@ -137,16 +137,16 @@ def test_a_worker_gets_the_mode_in_its_container_and_its_stack_output(arguments,
 
 @pytest.mark.parametrize("batch_size, processes", [(None, 10), (10, 4)])
 def test_postgresql_lowers_the_default_concurrency_only_for_threads(batch_size, processes):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, store=store_in(stack), consumer_name="orders", batch_size=batch_size)
     assert only(Template.from_stack(stack), MAPPING)["ScalingConfig"] == {"MaximumConcurrency": processes}
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     worker(stack, store=store_in(stack), consumer_name="orders", batch_size=batch_size)
     assert only(Template.from_stack(stack), "AWS::ApplicationAutoScaling::ScalableTarget")["MaxCapacity"] == processes
 
 
 def test_each_invocation_counts_as_one_connection():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     with pytest.raises(InvalidSettingsError, match=r"(?s)101 connections.*lower max_concurrency.*\(on threads, "):
         pipeline(stack, store=store_in(stack), max_concurrency=101)
 
@@ -180,7 +180,7 @@ def test_the_documented_expansion_factor_leaves_room_to_parse_a_large_order():
 
 def test_the_fix_for_too_little_memory_does_not_suggest_fewer_than_one_record():
     with pytest.raises(InvalidSettingsError, match=re.escape("lower max_payload or expansion_factor, or use")):
-        pipeline(make_stack(flags=False, bundling=False), payload_access="memory", memory_size_mib=512)
+        pipeline(make_stack(bare=True), payload_access="memory", memory_size_mib=512)
 
 
 def test_the_mode_does_not_change_the_queues():
@@ -200,7 +200,7 @@ def test_the_mode_does_not_change_the_queues():
     ],
 )
 def test_an_argument_that_turns_on_threads_implies_a_batch_of_ten(create, arguments):
-    implied, stated = make_stack(flags=False, bundling=False), make_stack(flags=False, bundling=False)
+    implied, stated = make_stack(bare=True), make_stack(bare=True)
     create(implied, **arguments)
     create(stated, batch_size=10, **arguments)
     assert Template.from_stack(implied).to_json() == Template.from_stack(stated).to_json()

@@ -80,7 +80,7 @@ class Deployed:
 
 @cache
 def deployed(minutes: int | None, *, fifo: bool = False, timeout: int = 180, ingest: bool = False) -> Deployed:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     arguments: dict[str, Any] = {
         "retry_for": None if minutes is None else Duration.minutes(minutes),
         "timeout": Duration.seconds(timeout),
@@ -189,7 +189,7 @@ def test_the_receives_of_a_function_with_a_long_timeout_fit_the_default_retentio
 
 @pytest.mark.parametrize("minutes, errors", [(None, 0), (90, 0), (89, 1)])
 def test_a_timeout_of_30_minutes_needs_a_visibility_timeout_of_90(minutes: int | None, errors: int) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = MessageQueue(stack, "Q", visibility_timeout=minutes and Duration.minutes(minutes))
     pipeline(stack, queue=queue, timeout=Duration.minutes(30), alarms=False)
     assert ["at least 5400 s" in text for _, text in all_errors_of(stack)] == [True] * errors
@@ -227,7 +227,7 @@ def source_queue_in(stack: cdk.Stack) -> Any:
 def test_a_computed_visibility_timeout_fits_a_function_with_a_long_timeout(
     build: Any, of_queue: Any, fifo: Any
 ) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     options = {"fifo": fifo} if of_queue is None else {"queue": MessageQueue(stack, "Q", fifo=fifo, **of_queue)}
     build(stack, **options)
     queue = source_queue_in(stack)
@@ -240,7 +240,7 @@ def test_a_computed_visibility_timeout_fits_a_function_with_a_long_timeout(
 @pytest.mark.parametrize("build", [with_handler, with_own_function, with_own_mapping])
 def test_a_chosen_visibility_timeout_must_let_such_a_functions_messages_reach_the_dlq(build: Any) -> None:
     def errors(seconds: int, days: int) -> list[tuple[str, str]]:
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         times = {"visibility_timeout": Duration.seconds(seconds), "retention": Duration.days(days)}
         build(stack, queue=MessageQueue(stack, "Q", function_timeout=LONGEST_TIMEOUT, **times))
         return all_errors_of(stack)
@@ -254,7 +254,7 @@ def test_a_chosen_visibility_timeout_must_let_such_a_functions_messages_reach_th
 @pytest.mark.parametrize("fifo", [False, True])
 @pytest.mark.parametrize("build", [with_handler, with_own_function])
 def test_an_imported_queue_needs_only_90_minutes_for_a_long_timeout(build: Any, fifo: bool) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     build(stack, queue=imported_queue(stack, fifo=fifo))
     (warning,) = warnings_of(stack, "imported-queue")
     assert "a visibility timeout of at least 5400 s" in warning
@@ -264,9 +264,9 @@ def test_an_imported_queue_needs_only_90_minutes_for_a_long_timeout(build: Any, 
 def test_retry_for_with_a_long_timeout_requires_a_retention(build: Any) -> None:
     retry_for = Duration.minutes(30)
     with pytest.raises(InvalidSettingsError, match="Fix: pass retention=") as raised:
-        build(make_stack(flags=False, bundling=False), retry_for=retry_for)
+        build(make_stack(bare=True), retry_for=retry_for)
     (advised,) = re.findall(r"retention=Duration\.seconds\((\d+)\)", str(raised.value))
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     build(stack, retry_for=retry_for, retention=Duration.seconds(int(advised)))
     queue = source_queue_in(stack)
     assert queue["RedrivePolicy"]["maxReceiveCount"] * queue["VisibilityTimeout"] <= queue["MessageRetentionPeriod"]
@@ -274,7 +274,7 @@ def test_retry_for_with_a_long_timeout_requires_a_retention(build: Any) -> None:
 
 def test_a_workers_queue_keeps_six_times_its_timeout() -> None:
     """The payloads' retention depends on it."""
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     without_function(stack, timeout=LONGEST_TIMEOUT)
     assert source_queue_in(stack)["VisibilityTimeout"] == 3 * 3600
 
@@ -282,21 +282,21 @@ def test_a_workers_queue_keeps_six_times_its_timeout() -> None:
 @pytest.mark.parametrize("fifo", [None, FIFO, FifoOptions(on_poison="block")])
 @pytest.mark.parametrize("create", [pipeline, without_function])
 def test_a_default_message_queue_supports_the_default(create: Any, fifo: FifoOptions | None) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     made = create(stack, queue=MessageQueue(stack, "Q", fifo=fifo, function_timeout=Duration.minutes(3)))
     assert made.queue.retention_plan().source == (14 if fifo else 4) * DAY
     assert all_errors_of(stack) == []
 
 
 def test_a_default_message_queue_supports_the_default_with_a_short_timeout() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, queue=MessageQueue(stack, "Q"), timeout=Duration.seconds(10))
     assert all_errors_of(stack) == []
 
 
 def test_the_count_that_is_advised_for_a_plain_fifo_queue_supports_the_default() -> None:
     def errors(count: int | None) -> list[tuple[str, str]]:
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         dlq = sqs.Queue(stack, "Dlq", fifo=True)
         redrive = sqs.DeadLetterQueue(queue=dlq, max_receive_count=count) if count else None
         queue = sqs.Queue(stack, "Q", fifo=True, visibility_timeout=Duration.minutes(18), dead_letter_queue=redrive)
@@ -309,21 +309,17 @@ def test_the_count_that_is_advised_for_a_plain_fifo_queue_supports_the_default()
 
 @pytest.mark.parametrize("retry_for, seconds", [(None, None), (Duration.minutes(1), "60")])
 def test_on_the_emulator_only_attempts_count_by_default(retry_for: Duration | None, seconds: str | None) -> None:
-    made = without_function(
-        make_stack(flags=False, bundling=False, context={"claim-check:local": "true"}), retry_for=retry_for
-    )
+    made = without_function(make_stack(bare=True, context={"claim-check:local": "true"}), retry_for=retry_for)
     assert made.consumer_environment().get("CLAIM_CHECK_RETRY_FOR_SECONDS") == seconds
 
 
 def test_a_retention_that_is_too_short_for_the_default_is_rejected() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, retention=Duration.minutes(20))
     (error,) = errors_of(stack, "retry-retention")
     assert "retry_for = 15 min" in error
     assert "Duration.seconds(0) turns off" in error
-    made = pipeline(
-        make_stack(flags=False, bundling=False), retention=Duration.minutes(20), retry_for=Duration.seconds(0)
-    )
+    made = pipeline(make_stack(bare=True), retention=Duration.minutes(20), retry_for=Duration.seconds(0))
     assert made.queue.retention_plan().source == 1200
 
 
@@ -343,8 +339,8 @@ def test_a_retention_above_the_default_must_be_passed(
 ) -> None:
     options = {"retry_for": Duration.minutes(minutes), "timeout": Duration.minutes(timeout), **options}
     with pytest.raises(InvalidSettingsError, match=rf"pass retention=Duration.seconds\({deployed_by_0_21}\)"):
-        create(make_stack(flags=False, bundling=False), **options)
-    made = create(make_stack(flags=False, bundling=False), retention=Duration.seconds(deployed_by_0_21), **options)
+        create(make_stack(bare=True), **options)
+    made = create(make_stack(bare=True), retention=Duration.seconds(deployed_by_0_21), **options)
     assert made.queue.retention_plan().source == deployed_by_0_21
 
 
@@ -364,10 +360,10 @@ def test_sqs_dead_letters_a_message_before_it_expires_even_if_the_function_canno
 def test_a_shorter_period_is_advised_if_no_retention_outlasts_the_receives(dlq_days: int) -> None:
     options = {"timeout": Duration.minutes(15), "dead_letter_retention": Duration.days(dlq_days)}
     with pytest.raises(InvalidSettingsError) as raised:
-        pipeline(make_stack(flags=False, bundling=False), retry_for=Duration.days(1), **options)
+        pipeline(make_stack(bare=True), retry_for=Duration.days(1), **options)
     seconds, hours = map(int, re.search(r"seconds\((\d+)\).* retry_for to (\d+) h", str(raised.value)).groups())
     made = pipeline(
-        make_stack(flags=False, bundling=False),
+        make_stack(bare=True),
         retry_for=Duration.hours(hours),
         retention=Duration.seconds(seconds),
         **options,
@@ -379,7 +375,7 @@ def test_a_fifo_queue_keeps_messages_as_long_as_its_dead_letter_queue_allows() -
     for minutes in (None, 0, 60):
         assert deployed(minutes, fifo=True).queue["MessageRetentionPeriod"] == 14 * DAY
     made = pipeline(
-        make_stack(flags=False, bundling=False),
+        make_stack(bare=True),
         retry_for=Duration.hours(1),
         fifo=FIFO,
         dead_letter_retention=Duration.days(7),
@@ -402,7 +398,7 @@ def own_queue(stack: cdk.Stack, count: int) -> sqs.Queue:
     ],
 )
 def test_a_queue_that_would_end_the_retries_early_is_rejected(hours: int, arguments: Any, expected: str) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, retry_for=Duration.hours(hours), **arguments(stack))
     (error,) = errors_of(stack, "receive-count|retry-retention")
     assert f"retry_for = {hours} h" in error
@@ -411,16 +407,16 @@ def test_a_queue_that_would_end_the_retries_early_is_rejected(hours: int, argume
 
 def test_retries_that_need_more_receives_than_sqs_allows_are_rejected() -> None:
     with pytest.raises(InvalidSettingsError, match=r"retry_for = 12 h: .*SQS allows 1000"):
-        pipeline(make_stack(flags=False, bundling=False), retry_for=Duration.hours(12), fifo=FIFO)
+        pipeline(make_stack(bare=True), retry_for=Duration.hours(12), fifo=FIFO)
 
 
 def test_the_receive_count_that_the_error_suggests_is_accepted() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     assert pipeline(stack, retry_for=Duration.hours(6), queue=own_queue(stack, 182)).queue.max_receive_count == 182
 
 
 def test_setting_a_retry_period_causes_a_warning_when_a_worker_or_an_imported_queue_is_used() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     ClaimCheckPipeline(stack, "Worker", retry_for=Duration.hours(6), retention=Duration.days(14))
     pipeline(stack, retry_for=Duration.hours(6), queue=imported_queue(stack))
     warnings = Annotations.from_stack(stack)
@@ -434,14 +430,14 @@ def test_the_retries_example_sets_retry_for(tmp_path: Path) -> None:
 
 
 def test_retry_for_is_included_in_the_environment_variables_for_a_worker() -> None:
-    made = ClaimCheckPipeline(make_stack(flags=False, bundling=False), "Worker", retry_for=Duration.minutes(10))
+    made = ClaimCheckPipeline(make_stack(bare=True), "Worker", retry_for=Duration.minutes(10))
     assert made.consumer_environment()["CLAIM_CHECK_RETRY_FOR_SECONDS"] == "600"
 
 
 def test_webhook_delivery_rejects_retry_for_and_suggests_retry_delays() -> None:
     arguments: dict[str, Any] = {"retry_for": Duration.hours(1)}
     with pytest.raises(InvalidSettingsError, match="pass retry_delays"):
-        WebhookDelivery(make_stack(flags=False, bundling=False), "Webhooks", **arguments)
+        WebhookDelivery(make_stack(bare=True), "Webhooks", **arguments)
 
 
 @pytest.mark.parametrize("environment, seconds", [("development", None), ("production", 1800)])
@@ -454,7 +450,7 @@ def test_the_example_stacks_retry_longer_in_production(environment: str, seconds
 @pytest.mark.parametrize("fifo", [False, True])
 @pytest.mark.parametrize("minutes", [None, 30])
 def test_the_test_kit_has_the_limits_of_a_default_pipelines_queue(minutes: int | None, *, fifo: bool) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, fifo=FIFO if fifo else None, retry_for=minutes and Duration.minutes(minutes))
     queues = Template.from_stack(stack).find_resources("AWS::SQS::Queue").values()
     (queue,) = (one["Properties"] for one in queues if "RedrivePolicy" in one["Properties"])

@@ -506,7 +506,7 @@ def test_the_archive_of_a_shared_dlq_counts_for_all_of_its_queues():
 
 
 def test_monitors_of_namesakes_in_other_stacks_have_their_own_metrics():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     services = [
         DlqMonitor(
             stack, name, queue=without_function(make_stack(name, app=stack.node.root)).queue, consumer_name="Tested"

@@ -90,7 +90,7 @@ def test_only_the_lambda_service_can_use_the_roles_vpc_permissions(company: Comp
 
 @pytest.mark.parametrize("given, expected", [({}, "false"), ({"POWERTOOLS_TRACER_CAPTURE_RESPONSE": "true"}, "true")])
 def test_tracing_does_not_read_a_returned_stream_unless_the_app_asks(given, expected):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, handler_environment=given)
     variables = only(Template.from_stack(stack), "AWS::Lambda::Function")["Environment"]["Variables"]
     assert variables["POWERTOOLS_TRACER_CAPTURE_RESPONSE"] == expected

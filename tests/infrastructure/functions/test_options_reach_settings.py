@@ -123,7 +123,7 @@ FOREIGN = {
 
 @pytest.fixture
 def stack():
-    return make_stack(flags=False, bundling=False)
+    return make_stack(bare=True)
 
 
 def arguments(table):

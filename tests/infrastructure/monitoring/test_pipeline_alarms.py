@@ -267,7 +267,7 @@ def test_cdk_nag_finds_nothing(sample: Sample) -> None:
 @pytest.mark.partly_slow(keep_every=2)
 @pytest.mark.parametrize("days, fails", [(2, False), (3, True)])
 def test_a_max_age_that_puts_queue_age_beyond_the_retention_fails(days: int, fails: bool) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     times = {"max_age": cdk.Duration.days(days), "retention": cdk.Duration.days(4)}
     ClaimCheckPipeline(stack, "Orders", **times)
     S3Ingest(stack, "Files", apply_put=HANDLER, apply_delete=HANDLER, handler_package=PACKAGE, **times)
@@ -277,14 +277,14 @@ def test_a_max_age_that_puts_queue_age_beyond_the_retention_fails(days: int, fai
 @pytest.mark.partly_slow(keep_every=3)
 @pytest.mark.parametrize("limits, count", [({"default": 345_600}, 1), ({"max_value": 345_600}, 1), ({}, 0)])
 def test_a_retention_parameter_that_ends_before_queue_age_fails(limits: dict[str, int], count: int) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     seconds = cdk.CfnParameter(stack, "Retention", type="Number", **limits).value_as_number
     ClaimCheckPipeline(stack, "Orders", retention=cdk.Duration.seconds(seconds), fifo=FifoOptions(on_poison="block"))
     assert len(errors_of(stack, "message-retention")) == count
 
 
 def test_the_alarms_of_an_alias_watch_its_function() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     alias = make_function(stack).add_alias("live")
     alarms = PipelineAlarms(stack, "Alarms", service="orders", function=alias, dead_letter_queue=None)
     queries = stack.resolve(alarms.alarms["FunctionErrors"].node.default_child.metrics)
@@ -384,7 +384,7 @@ def test_each_distinct_name_of_a_pipelines_producers_is_watched() -> None:
 
 def test_an_imported_function_with_a_long_timeout_gets_the_longer_windows_too() -> None:
     def windows(*, is_imported: bool) -> dict[str, int]:
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         timeout = Duration.minutes(30)
         function = make_function(stack, timeout=timeout, memory_size=512)
         if is_imported:

@@ -79,7 +79,7 @@ def test_an_ingest_creates_the_archive_too():
 
 @pytest.mark.parametrize("hours, days", [(14 * 24, RETENTION_DAYS), (14 * 24 + 1, 55), (30 * 24, 70)])
 def test_payloads_and_inbox_rows_outlast_the_archive(hours, days):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     made = without_function(stack, dead_letter_retention=Duration.hours(hours))
     template = Template.from_stack(stack)
     assert (made.dlq_monitor is None) == (days == RETENTION_DAYS)
@@ -89,33 +89,31 @@ def test_payloads_and_inbox_rows_outlast_the_archive(hours, days):
 
 
 def test_the_archive_is_retained_if_the_period_is_lowered_later():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     without_function(stack, dead_letter_retention=MONTH)
     buckets = Template.from_stack(stack).find_resources("AWS::S3::Bucket")
     assert [one["DeletionPolicy"] for name, one in buckets.items() if "DlqMonitor" in name] == ["RetainExceptOnCreate"]
 
 
 def test_a_queue_without_a_dlq_of_this_app_is_rejected():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     with pytest.raises(InvalidSettingsError, match=r"dead_letter_retention = 30 d: .*imported DLQ.*add a DlqMonitor"):
         without_function(stack, dead_letter_retention=MONTH, dead_letter_queue=imported_queue(stack))
     with pytest.raises(InvalidSettingsError, match="dead_letter_retention = 30 d: needs a DLQ"):
-        without_function(
-            make_stack(flags=False, bundling=False), dead_letter_retention=MONTH, fifo=FifoOptions(on_poison="block")
-        )
+        without_function(make_stack(bare=True), dead_letter_retention=MONTH, fifo=FifoOptions(on_poison="block"))
 
 
 def test_an_archive_that_would_outlast_its_payloads_is_rejected():
     with pytest.raises(InvalidSettingsError, match="redrive_rounds = 0: must be at least 1"):
         without_function(
-            make_stack(flags=False, bundling=False),
+            make_stack(bare=True),
             dead_letter_retention=MONTH,
             retention_terms=RetentionTerms(redrive_rounds=0),
         )
 
 
 def test_pipelines_that_share_a_dlq_share_one_archive():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     dlq = sqs.Queue(stack, "Shared", retention_period=Duration.days(14))
     without_function(stack, "First", dead_letter_queue=dlq, dead_letter_retention=MONTH)
     assert without_function(stack, "Second", dead_letter_queue=dlq).bucket.retention_plan().days == 70
@@ -125,7 +123,7 @@ def test_pipelines_that_share_a_dlq_share_one_archive():
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_beside_a_monitor_the_error_says_to_keep_that_monitor(order):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = MessageQueue(stack, "Queue", function_timeout=Duration.minutes(3))
     first, second = [
         lambda: without_function(stack, queue=queue, dead_letter_retention=MONTH),

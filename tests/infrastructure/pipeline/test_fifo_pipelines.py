@@ -158,7 +158,7 @@ def test_cdk_nag_finds_nothing_and_the_missing_dlq_is_acknowledged(sample: Sampl
 
 @pytest.mark.parametrize("tenant_groups, value", [(True, None), (False, "false")])
 def test_every_producer_learns_that_tenant_groups_are_off(tenant_groups, value) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     fifo = FifoOptions(on_poison="block", tenant_groups=tenant_groups)
     pipeline = ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, handler_package=PACKAGE, fifo=fifo, alarms=False)
     ProducerFunction(stack, "Producer", pipeline=pipeline)

@@ -230,7 +230,7 @@ def test_removing_a_buckets_last_notification_updates_its_custom_resource_instea
     """Its deletion would come last, and turn EventBridge off."""
 
     def logical_ids(*steps):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         bucket = s3.Bucket(Construct(stack, "Storage"), "Drops", versioned=True)
         for step in steps:
             step(bucket)
@@ -243,7 +243,7 @@ def test_removing_a_buckets_last_notification_updates_its_custom_resource_instea
 @pytest.mark.slow
 @pytest.mark.parametrize("is_created", [True, False])
 def test_adding_or_removing_load_from_keeps_the_notifications_of_another_import_in_its_stack(is_created):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(stack, "Drops", bucket_name="drops", versioned=True) if is_created else imported(stack)
     make_pipeline(stack).load_from(bucket, **ACME)
     add_notification(imported(stack, "Again"))
@@ -254,7 +254,7 @@ def test_adding_or_removing_load_from_keeps_the_notifications_of_another_import_
 
 @pytest.mark.slow
 def test_the_resources_that_turn_on_event_bridge_get_the_buckets_condition():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(cdk.Stack(stack.node.root, "Storage"), "Drops", bucket_name="drops", versioned=True)
     condition = cdk.CfnCondition(bucket.stack, "InEurope", expression=cdk.Fn.condition_equals(cdk.Aws.REGION, "eu"))
     bucket.node.default_child.cfn_options.condition = condition
@@ -268,7 +268,7 @@ def test_the_resources_that_turn_on_event_bridge_get_the_buckets_condition():
 @pytest.mark.parametrize("loads_first", [True, False])
 @pytest.mark.parametrize("add, kind", [(add_ingest, "QueueConfigurations"), (add_override, "TopicConfigurations")])
 def test_a_bucket_with_a_notification_property_gets_event_bridge_there(add, kind, loads_first):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(stack, "Drops", versioned=True)
     steps = [lambda: make_pipeline(stack).load_from(bucket, **ACME), lambda: add(bucket)]
     for step in steps if loads_first else reversed(steps):
@@ -279,7 +279,7 @@ def test_a_bucket_with_a_notification_property_gets_event_bridge_there(add, kind
 
 @pytest.mark.slow
 def test_the_cdks_function_stays_while_another_bucket_needs_it():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline = make_pipeline(stack)
     first, second = (s3.Bucket(stack, name, versioned=True) for name in ("First", "Second"))
     add_override(first)
@@ -297,7 +297,7 @@ def custom_resource_in(stack):
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["created", "with notifications", "imported"])
 def test_an_override_that_turns_event_bridge_off_in_the_custom_resource_fails_synthesis(kind):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = imported(stack) if kind == "imported" else s3.Bucket(stack, "Drops", versioned=True)
     if kind == "with notifications":
         add_notification(bucket)
@@ -309,7 +309,7 @@ def test_an_override_that_turns_event_bridge_off_in_the_custom_resource_fails_sy
 @pytest.mark.slow
 def test_an_app_may_remove_the_custom_resource_of_an_imported_bucket():
     """The bucket's owner then turns EventBridge on."""
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = imported(stack)
     make_pipeline(stack).load_from(bucket, **ACME)
     bucket.node.try_remove_child("Notifications")
@@ -363,7 +363,7 @@ def test_an_import_of_the_apps_own_bucket_is_accepted_if_event_bridge_stays_on(a
 
 @pytest.mark.parametrize("delivery, days", [(0, 69), (15, 69), (20, 79)])
 def test_payloads_and_inbox_rows_outlast_an_undelivered_event(delivery, days):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline = make_pipeline(stack, retention_terms=RetentionTerms(delivery=DAYS(delivery)))
     pipeline.load_from(imported(stack), **ACME)
     assert [keeper.retention_plan().days for keeper in (pipeline.bucket, pipeline.inbox)] == [days, days]
@@ -372,7 +372,7 @@ def test_payloads_and_inbox_rows_outlast_an_undelivered_event(delivery, days):
 @pytest.mark.slow
 def test_a_shorter_dead_letter_retention_suits_a_bucket_that_keeps_files_for_60_days():
     def errors(**options):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         bucket = s3.Bucket(stack, "Drops", versioned=True, lifecycle_rules=[s3.LifecycleRule(expiration=DAYS(60))])
         make_pipeline(stack, **options).load_from(bucket, **ACME)
         return errors_of(stack, ".*")

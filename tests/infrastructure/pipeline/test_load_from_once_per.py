@@ -113,7 +113,7 @@ def test_an_unusable_once_per_is_rejected(once_per, options):
 
 
 def test_object_lock_counts_as_versioning():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(stack, "Drops", object_lock_enabled=True)
     ClaimCheckPipeline(stack, "Files", alarms=False).load_from(bucket, tenant_id="acme", once_per="upload")
     assert rules_of(stack) == set()

@@ -53,7 +53,7 @@ def test_synthesis_fails_when_watched_s3_prefixes_overflow_the_lambda_environmen
 
 def test_the_environment_size_check_counts_json_escaping_as_lambda_does():
     def errors(character):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         pipeline(stack, handler_environment={"TEXT": character * 2000})
         return errors_of(stack, "settings")
 
@@ -64,7 +64,7 @@ def test_the_environment_size_check_counts_json_escaping_as_lambda_does():
 
 @pytest.mark.parametrize("once_per", ["upload", "name"])
 def test_the_consumer_settings_parse_back_to_the_locations_that_were_added(once_per):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = without_function(stack)
     buckets = {name: s3.Bucket.from_bucket_name(stack, name, name) for name in ("drops", "lonely")}
     locations = [
@@ -89,7 +89,7 @@ def test_malformed_location_groups_are_rejected(groups):
 
 @pytest.mark.parametrize("count, rules", [(30, set()), (31, {"quota"})])
 def test_too_many_rules_with_wildcards_are_reported(count, rules):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     for number in range(count - 1):
         pattern = {"detail": {"key": [{"wildcard": "a*b"}]}}
         cdk.CfnResource(stack, f"Rule{number}", type="AWS::Events::Rule", properties={"EventPattern": pattern})

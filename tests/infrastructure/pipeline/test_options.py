@@ -27,7 +27,7 @@ AUDIT = RetentionTerms(audit=Duration.days(90))
 )
 @pytest.mark.slow
 def test_payloads_travel_inline_only_where_that_is_safe_or_chosen(options, direct, through_topic):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline = without_function(stack, **options)
     topic = sns.Topic(stack, "Topic")
     pipeline.subscribe(topic)
@@ -40,7 +40,7 @@ def test_payloads_travel_inline_only_where_that_is_safe_or_chosen(options, direc
 
 @pytest.mark.slow
 def test_webhooks_send_small_payloads_inline():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline = WebhookDelivery(stack, "Webhooks", alarms=False, retention_terms=AUDIT).pipeline
     assert pipeline.producer_environment()[INLINE] == "auto"
     assert pipeline.producer_environment(topic=sns.Topic(stack, "Topic"))[INLINE] == "never"

@@ -61,7 +61,7 @@ def actions_of_cloudwatch(policy):
 
 @pytest.mark.parametrize("own", [True, False], ids=["own topic", "AlarmTopic"])
 def test_alarms_can_publish_to_an_encrypted_topic_that_enforces_tls(own):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     key = kms.Key(stack, "Key")
     if own:
         notify(sns.Topic(stack, "Topic", enforce_ssl=True, master_key=key))
@@ -76,29 +76,29 @@ def test_alarms_can_publish_to_an_encrypted_topic_that_enforces_tls(own):
 
 
 def test_a_pipeline_does_not_replace_the_default_sns_policy_of_an_alarm_topic():
-    stack = notify(sns.Topic(make_stack(flags=False, bundling=False), "Topic"))
+    stack = notify(sns.Topic(make_stack(bare=True), "Topic"))
     assert resources(Template.from_stack(stack), "AWS::SNS::TopicPolicy") == {}
     assert rules_of(stack) == set()
 
 
 def test_a_topic_grant_that_leaves_cloudwatch_alarms_unable_to_publish_is_reported():
-    topic = sns.Topic(make_stack(flags=False, bundling=False), "Topic")
+    topic = sns.Topic(make_stack(bare=True), "Topic")
     stack = notify(topic)
     topic.grant_publish(iam.ServicePrincipal("budgets.amazonaws.com"))
     assert broken_rules_of(stack) == {"permissions"}
 
 
 def test_an_alarm_topic_is_reported_if_cloudwatch_cannot_be_given_access_to_its_kms_key():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     notify(sns.Topic(stack, "Topic", master_key=kms.Alias.from_alias_name(stack, "Key", "alias/aws/sns")))
     assert broken_rules_of(stack) == {"permissions"}
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     notify(sns.Topic(stack, "Topic", master_key=kms.Key.from_key_arn(stack, "Key", KEY_ARN)))
     assert len(Annotations.from_stack(stack).find_warning("*", Match.string_like_regexp("key-policy:cloudwatch"))) == 1
 
 
 def test_the_imported_key_warning_includes_the_policy_statement_to_add():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     notify(sns.Topic(stack, "Topic", master_key=kms.Key.from_key_arn(stack, "Key", KEY_ARN)))
     statement = needed_statement(stack, "key-policy")
     assert statement["Principal"] == CLOUDWATCH
@@ -106,7 +106,7 @@ def test_the_imported_key_warning_includes_the_policy_statement_to_add():
 
 
 def test_the_imported_queue_warning_includes_the_policy_statement_to_add():
-    stack = cdk.Stack(make_stack(flags=False, bundling=False).node.root, "Anywhere")
+    stack = cdk.Stack(make_stack(bare=True).node.root, "Anywhere")
     queue = sqs.Queue.from_queue_arn(stack, "Queue", "arn:aws:sqs:eu-west-1:111122223333:files")
     source = sns.Topic(stack, "Topic").topic_arn
     let_service_send(queue, service="sns.amazonaws.com", source_arn=source, account=stack.account)
@@ -130,15 +130,13 @@ def needed_statement(stack, warning_id):
 
 def test_an_imported_alarm_topic_gets_an_info_message_about_its_policy():
     stack = notify(
-        sns.Topic.from_topic_arn(
-            make_stack(flags=False, bundling=False), "Topic", "arn:aws:sns:eu-west-1:111122223333:alarms"
-        )
+        sns.Topic.from_topic_arn(make_stack(bare=True), "Topic", "arn:aws:sns:eu-west-1:111122223333:alarms")
     )
     assert len(Annotations.from_stack(stack).find_info("*", Match.string_like_regexp("must allow cloudwatch"))) == 1
 
 
 def key_actions_by_role(**context):
-    stack = make_stack(flags=False, bundling=False, context=context)
+    stack = make_stack(bare=True, context=context)
     key = kms.Alias.from_alias_name(stack, "Key", "alias/company")
     tested = pipeline(stack, encryption_key=key)
     Outbox(stack, "Outbox", destinations={"orders": tested}, encryption_key=key)
@@ -172,13 +170,13 @@ ALIAS_ARN = "arn:aws:kms:eu-west-1:111122223333:alias/billing"
     ids=["alias ARN", "alias ARN with a token", "AWS managed", "key ARN", "alias name", "own alias"],
 )
 def test_a_key_imported_by_the_arn_of_an_alias_gets_one_error(import_key, is_reported):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, encryption_key=import_key(stack))
     assert ["'alias/billing'" in text for text in errors_of(stack, "key-alias")] == [True] * is_reported
 
 
 def test_an_imported_queue_whose_key_arn_names_an_alias_gets_the_error_too():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     arn = "arn:aws:sqs:eu-west-1:111122223333:orders"
     pipeline(stack, queue=sqs.Queue.from_queue_attributes(stack, "Queue", queue_arn=arn, key_arn=ALIAS_ARN))
     assert "key-alias" in broken_rules_of(stack)
@@ -204,7 +202,7 @@ def key_from_a_template(stack):
     ids=["pipeline", "isolated tenants", "outbox", "ingest"],
 )
 def test_a_wrapped_cfn_key_is_granted_before_polling_starts(build):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     build(stack, key_from_a_template(stack))
     cdk.RemovalPolicies.of(stack.node.find_child("Key")).retain()  # a CfnKey is deleted by default
     assert rules_of(stack) == set()
@@ -231,7 +229,7 @@ LOG_BUCKETS = {
 
 @pytest.mark.parametrize("kind", LOG_BUCKETS)
 def test_a_log_bucket_that_is_encrypted_with_kms_gets_an_error(kind):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     ClaimCheckPipeline(stack, "Orders", alarms=False, access_logs_bucket=LOG_BUCKETS[kind](stack))
     (error,) = errors_of(stack, "access-logs-encryption")
     assert "access_logs_bucket = 'Stack/Logs'" in error
@@ -241,7 +239,7 @@ def test_a_log_bucket_that_is_encrypted_with_kms_gets_an_error(kind):
     "make_logs, count", [(LOG_BUCKETS["own key"], 4), (lambda stack: AccessLogBucket(stack, "Logs").bucket, 0)]
 )
 def test_every_construct_checks_the_encryption_of_its_log_bucket(make_logs, count):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     logs = {"access_logs_bucket": make_logs(stack)}
     queue = ClaimCheckPipeline(stack, "Orders", alarms=False, encryption_key=kms.Key(stack, "Data"), **logs).queue
     DlqMonitor(stack, "Monitor", queue=queue, consumer_name="Orders", archive=ArchiveOptions(**logs))
@@ -252,7 +250,7 @@ def test_every_construct_checks_the_encryption_of_its_log_bucket(make_logs, coun
 
 @pytest.mark.parametrize("source", [sns.Topic, events.EventBus])
 def test_a_queue_key_that_sns_or_eventbridge_cannot_use_is_reported(source):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     ClaimCheckPipeline(stack, "Tested", alarms=False).subscribe(source(stack, "Source"))
     cfn_at(stack, "Tested/Queue/Queue").add_property_override("KmsMasterKeyId", kms.Key(stack, "Key").key_arn)
     ((name, text),) = all_errors_of(stack)
@@ -260,7 +258,7 @@ def test_a_queue_key_that_sns_or_eventbridge_cannot_use_is_reported(source):
 
 
 def test_synthesis_fails_if_the_consumer_can_decrypt_but_not_encrypt_with_the_dlqs_kms_key():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     key = kms.Key(stack, "Key")
     key.grant_decrypt(pipeline(stack).function)
     cfn_at(stack, "Tested/Queue/DeadLetterQueue").add_property_override("KmsMasterKeyId", key.key_arn)
@@ -270,7 +268,7 @@ def test_synthesis_fails_if_the_consumer_can_decrypt_but_not_encrypt_with_the_dl
 
 @pytest.mark.parametrize("is_granted, rules", [(True, set()), (False, {"permissions"})])
 def test_a_function_writes_to_the_log_group_that_it_is_given(is_granted, rules):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     key = kms.Key(stack, "Key")
     if is_granted:
         key.grant_encrypt_decrypt(iam.ServicePrincipal(f"logs.{stack.region}.amazonaws.com"))
@@ -285,7 +283,7 @@ def test_a_function_writes_to_the_log_group_that_it_is_given(is_granted, rules):
 
 
 def test_an_imported_log_group_adds_no_cdk_nag_finding():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, function_options={"log_group": logs.LogGroup.from_log_group_name(stack, "Logs", "/company")})
     assert [rule for rule, _ in findings(stack) if "IAM5" in rule] == []
 
@@ -300,5 +298,5 @@ def test_an_imported_log_group_adds_no_cdk_nag_finding():
 )
 def test_a_value_that_the_cdk_would_reject_is_reported_by_argument_name(arguments, name):
     with pytest.raises(InvalidSettingsError) as caught:
-        pipeline(make_stack(flags=False, bundling=False), **arguments)
+        pipeline(make_stack(bare=True), **arguments)
     assert [mistake.argument for mistake in caught.value.mistakes] == [name]

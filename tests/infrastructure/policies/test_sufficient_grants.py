@@ -37,7 +37,7 @@ def allowed_actions(stack):
 
 @pytest.mark.parametrize("imported", [False, True])
 def test_an_ingest_can_read_the_versions_in_an_existing_bucket(imported):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket.from_bucket_name(stack, "In", "files") if imported else s3.Bucket(stack, "In", versioned=True)
     handlers = {"apply_put": HANDLER, "apply_delete": HANDLER, "handler_package": PACKAGE}
     S3Ingest(stack, "Ingest", bucket=bucket, manage_notifications=not imported, reconcile=False, **handlers)

@@ -338,7 +338,7 @@ def test_invalid_settings_are_rejected(settings: dict[str, Any], argument: str, 
     ],
 )
 def test_synthesis_names_the_argument_to_change_for_a_new_or_an_imported_queue(settings, rule, says, is_imported):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = imported_queue(stack, fifo="fifo" in settings) if is_imported else None
     MessageQueue(stack, "Queue", queue=queue, **settings)
     ((found, text),) = all_errors_of(stack)
@@ -349,7 +349,7 @@ def test_synthesis_names_the_argument_to_change_for_a_new_or_an_imported_queue(s
 @pytest.mark.parametrize("is_imported", [False, True])
 def test_a_pipeline_names_the_function_timeout_that_its_queue_needs(is_imported) -> None:
     def errors(**options):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         queue = imported_queue(stack) if is_imported else None
         without_function(stack, queue=MessageQueue(stack, "Queue", queue=queue, **options))
         return errors_of(stack, ".*")
@@ -367,7 +367,7 @@ def source_queue_of(stack: cdk.Stack) -> dict[str, Any]:
 @pytest.mark.parametrize("fifo", [None, FifoOptions(on_poison="dead-letter"), FifoOptions(on_poison="block")], ids=str)
 @pytest.mark.parametrize("seconds, visibility", [(None, 1080), (900, 5400), (45, 360)])
 def test_a_default_queue_suits_its_pipeline_and_is_never_shortened(fifo, seconds, visibility) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = MessageQueue(make_stack("Stateful", app=stack.node.root), "Queue", fifo=fifo)
     timeout = seconds and cdk.Duration.seconds(seconds)
     pipeline = without_function(stack, queue=queue, timeout=timeout)
@@ -377,7 +377,7 @@ def test_a_default_queue_suits_its_pipeline_and_is_never_shortened(fifo, seconds
 
 @pytest.mark.parametrize("minutes, count", [(15, 57), (30, 31), (180, 7)])
 def test_a_queue_alone_chooses_a_receive_count_that_fits_its_retention(minutes, count) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     MessageQueue(stack, "Queue", function_timeout=cdk.Duration.minutes(minutes))
     assert source_queue_of(stack)["RedrivePolicy"]["maxReceiveCount"] == count
 
@@ -391,7 +391,7 @@ def test_the_visibility_timeout_grows_with_the_function_timeout_up_to_12_hours(m
 def test_a_blocking_queue_with_dlq_settings_is_first_advised_to_keep_its_order() -> None:
     with pytest.raises(InvalidSettingsError) as raised:
         MessageQueue(
-            make_stack(flags=False, bundling=False),
+            make_stack(bare=True),
             "Queue",
             fifo=FifoOptions(on_poison="block"),
             dead_letter_retention=cdk.Duration.days(7),
@@ -402,7 +402,7 @@ def test_a_blocking_queue_with_dlq_settings_is_first_advised_to_keep_its_order()
 
 @pytest.mark.parametrize("on_poison", ["block", "dead-letter"])
 def test_an_imported_queue_must_have_no_redrive_policy_only_if_it_blocks(on_poison) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     MessageQueue(stack, "Queue", queue=imported_queue(stack, fifo=True), fifo=FifoOptions(on_poison=on_poison))
     (warning,) = warnings_of(stack, "imported-queue")
     assert ("no redrive policy" in warning) == (on_poison == "block")
@@ -436,7 +436,7 @@ def test_an_imported_dlq_uses_its_declared_retention_or_14_days() -> None:
 
 @pytest.mark.parametrize("is_imported", [False, True])
 def test_an_existing_dlq_with_a_shorter_retention_than_its_source_is_rejected(is_imported) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     short = {"dead_letter_queue": sqs.Queue(stack, "Short")}  # SQS's default: 4 days
     if is_imported:
         short = {"dead_letter_queue": imported_queue(stack), "dead_letter_retention": cdk.Duration.days(4)}
@@ -446,7 +446,7 @@ def test_an_existing_dlq_with_a_shorter_retention_than_its_source_is_rejected(is
 
 
 def test_one_synthesis_reports_the_mistakes_of_several_constructs() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     MessageQueue(stack, "Short", retention=cdk.Duration.days(4), dead_letter_retention=cdk.Duration.days(2))
     queue = MessageQueue(stack, "Queue", visibility_timeout=cdk.Duration.seconds(1), max_receive_count=5)
     without_function(stack, queue=queue)
@@ -494,7 +494,7 @@ def test_max_receive_count_has_a_minimum_and_increases_with_the_configured_outag
 
 
 def test_a_token_as_dead_letter_retention_is_reported_as_ignored() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     seconds = cdk.CfnParameter(stack, "Retention", type="Number").value_as_number
     queue = MessageQueue(stack, "Queue", dead_letter_retention=cdk.Duration.seconds(seconds))
     assert queue.dead_letter_queue.node.default_child.message_retention_period == 14 * 86_400
@@ -545,11 +545,11 @@ def test_max_receive_count_lets_a_load_keep_resuming_for_two_hours(seconds):
 
 
 def test_an_aspect_can_compare_a_visibility_timeout_that_no_consumer_can_change():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queues = [without_function(stack).queue, MessageQueue(stack, "Queue", function_timeout=Duration.minutes(15))]
     assert [one.queue.node.default_child.visibility_timeout for one in queues] == [1080, 5400]
 
 
 def test_a_queues_children_are_only_the_resources_that_it_creates():
-    queue = MessageQueue(make_stack(flags=False, bundling=False), "Queue")
+    queue = MessageQueue(make_stack(bare=True), "Queue")
     assert queue.node.children == [queue.dead_letter_queue, queue.queue]

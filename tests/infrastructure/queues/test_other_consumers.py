@@ -32,7 +32,7 @@ TIMEOUT = cdk.Duration.minutes(10)
 
 @pytest.fixture
 def stack():
-    return make_stack(flags=False, bundling=False)
+    return make_stack(bare=True)
 
 
 @pytest.fixture(scope="module", params=["original", "copy"])
@@ -157,6 +157,6 @@ def test_a_function_that_is_configured_by_hand_as_a_consumer_keeps_the_high_coun
 def test_the_visibility_timeout_must_suit_a_function_of_the_app(stack):
     with_own_function(stack, minutes=5)
     assert "6 x 300 s" in errors_of(stack, "visibility-too-short")[0]
-    corrected = make_stack(flags=False, bundling=False)
+    corrected = make_stack(bare=True)
     with_own_function(corrected, minutes=5, function_timeout=cdk.Duration.minutes(5))
     assert rules_of(corrected) == set()

@@ -36,18 +36,18 @@ def own_queue(stack, *, max_receive_count=300, visibility_timeout=VISIBILITY):
     ],
 )
 def test_a_setting_fails_until_the_wrapped_queue_has_it(setting, reported):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     MessageQueue(stack, "Queue", queue=own_queue(stack), **setting)
     (error,) = errors_of(stack, "ignored-setting")
     assert re.match(reported, error)
 
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     MessageQueue(stack, "Queue", queue=own_queue(stack, **setting), **setting)
     assert rules_of(stack) == set()
 
 
 def test_only_the_users_count_fails_and_not_the_one_that_a_pipeline_computes():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = own_queue(stack)
     without_function(stack, queue=queue, retry_for=Duration.minutes(30))
     MessageQueue(stack, "Queue", queue=queue, max_receive_count=5)
@@ -57,7 +57,7 @@ def test_only_the_users_count_fails_and_not_the_one_that_a_pipeline_computes():
 
 @pytest.mark.parametrize("unknown", ["argument", "queue", "imported"])
 def test_a_value_that_synthesis_cannot_compare_does_not_warn(unknown):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     number = CfnParameter(stack, "Number", type="Number").value_as_number
     tokens = {"max_receive_count": number, "visibility_timeout": Duration.seconds(number)}
     if unknown == "argument":
@@ -69,33 +69,33 @@ def test_a_value_that_synthesis_cannot_compare_does_not_warn(unknown):
 
 
 def test_a_plain_dlq_with_the_default_retention_suits_a_default_queue():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     MessageQueue(stack, "Queue", dead_letter_queue=sqs.Queue(stack, "Dead"))
     assert rules_of(stack) == set()
 
 
 @pytest.mark.parametrize("options", [{}, {"retry_for": Duration.minutes(30)}], ids=["default", "retry_for"])
 def test_a_queue_without_a_dlq_is_advised_a_count_that_the_pipeline_accepts(options):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     without_function(stack, queue=sqs.Queue(stack, "Own", visibility_timeout=VISIBILITY), **options)
     (error,) = errors_of(stack, "dead-letter-queue")
     (count,) = re.findall(r"max_receive_count=(\d+)\)", error)
 
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     without_function(stack, queue=own_queue(stack, max_receive_count=int(count)), **options)
     assert rules_of(stack) == set()
 
 
 @pytest.mark.parametrize("kibibytes, rules", [(64, {"ignored-setting"}), (1024, set())])
 def test_a_message_size_that_the_wrapped_queue_lacks_fails(kibibytes, rules):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     MessageQueue(stack, "Queue", queue=own_queue(stack), max_message_size=Size.kibibytes(kibibytes))
     assert broken_rules_of(stack) == rules
 
 
 @pytest.mark.parametrize("repeats_options, count", [(False, 1), (True, 0)])
 def test_only_a_wrapper_that_publishes_with_other_message_groups_fails(repeats_options, count):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     fifo = FifoOptions(on_poison="dead-letter", tenant_groups=False)
     queue = MessageQueue(stack, "Queue", fifo=fifo, visibility_timeout=VISIBILITY).queue
     MessageQueue(stack, "OnlyWatched", queue=queue)
@@ -104,7 +104,7 @@ def test_only_a_wrapper_that_publishes_with_other_message_groups_fails(repeats_o
 
 
 def test_a_pipeline_accepts_a_receive_count_from_a_parameter():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     count = CfnParameter(stack, "Count", type="Number").value_as_number
     queue = MessageQueue(stack, "Queue", visibility_timeout=VISIBILITY, max_receive_count=count)
     variables = without_function(stack, queue=queue).consumer_environment()
@@ -113,7 +113,7 @@ def test_a_pipeline_accepts_a_receive_count_from_a_parameter():
 
 
 def test_an_imported_queues_requirements_show_no_tokens():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     number = CfnParameter(stack, "Number", type="Number").value_as_number
     MessageQueue(
         stack,
@@ -129,7 +129,7 @@ def test_an_imported_queues_requirements_show_no_tokens():
 def test_a_rejected_duration_is_shown_as_a_time():
     with pytest.raises(InvalidSettingsError, match="max_batching_window = 5 s"):
         without_function(
-            make_stack(flags=False, bundling=False),
+            make_stack(bare=True),
             fifo=FifoOptions(on_poison="block"),
             max_batching_window=Duration.seconds(5),
         )

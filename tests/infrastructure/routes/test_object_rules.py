@@ -34,7 +34,7 @@ pytestmark = pytest.mark.slow
 
 
 def with_filters(count, **options):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     S3Ingest(
         stack,
         "Tested",
@@ -143,7 +143,7 @@ def load_partners(tested, count):
 
 @pytest.mark.parametrize("count, warnings", [(9, 0), (10, 1)])
 def test_an_imported_queue_gets_a_warning_with_the_rule_name_pattern(count, warnings):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     load_partners(without_function(stack, queue=imported_queue(stack)), count)
     text = Match.string_like_regexp(r"need 2 EventBridge rules.*:rule/\*-TestedLoadFromDrops1\*")
     assert len(Annotations.from_stack(stack).find_warning("*", text)) == warnings
@@ -194,7 +194,7 @@ def test_an_ingest_may_send_to_a_queue_in_another_stack_that_has_its_own_policy(
 
 @pytest.mark.parametrize("nested, is_cycle", [("queue", True), ("ingest", False), ("queue ingest", True), ("", False)])
 def test_a_cycle_through_nested_stacks_causes_an_error(nested, is_cycle):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     at = {part: cdk.NestedStack(stack, part) if part in nested else stack for part in ("queue", "ingest")}
     ingest_in(at["ingest"], queue=queue_in(at["queue"]), through="eventbridge")
     assert ("nested-cycle" in broken_rules_of(stack)) == is_cycle

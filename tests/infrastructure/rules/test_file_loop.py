@@ -27,7 +27,7 @@ BUCKETS = {
 
 
 def loading(kind="own", make_pipeline=pipeline):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = BUCKETS[kind](stack)
     tested = make_pipeline(stack)
     for tenant in ("acme", "globex"):
@@ -105,7 +105,7 @@ def test_a_workers_role_is_checked_too():
     ],
 )
 def test_an_ingest_that_can_write_the_keys_that_it_follows_is_reported(options, keys, count):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     ingest = S3Ingest(stack, "Ingest", apply_put=HANDLER, apply_delete=HANDLER, handler_package=PACKAGE, **options)
     ingest.bucket.grant_put(ingest.function, keys)
     assert ["the S3Ingest" in error for error in errors_of(stack, "file-loop")] == [True] * count

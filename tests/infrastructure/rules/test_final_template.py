@@ -366,7 +366,7 @@ def cases() -> list[tuple[Mutation, str]]:
 def test_template_validation_reports_a_modified_resource_only_when_the_change_is_harmful(
     mutation: Mutation, way: str
 ) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     mutation.build(stack)
     WAYS[way](mutation, cfn_at(stack, f"Tested/{mutation.path}"))
     assert broken_rules_of(stack) == set(mutation.rules.split())
@@ -398,14 +398,14 @@ class _Injector:
     ids=["retention", "delay", "partial failures", "log level"],
 )
 def test_changes_made_by_a_property_injector_are_checked(kind: type, properties: dict[str, object], rules: str) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     cdk.PropertyInjectors.of(stack).add(_Injector(kind, properties))
     pipeline(stack)
     assert broken_rules_of(stack) == set(rules.split())
 
 
 def with_long_retention() -> cdk.Stack:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket_alone(stack)
     cfn_at(stack, "Queue/Queue").add_property_override("MessageRetentionPeriod", 14 * DAY)
     return stack
@@ -433,14 +433,14 @@ def test_an_acknowledged_finding_is_neither_warning_nor_error() -> None:
 
 
 def test_synthesis_only_warns_when_a_property_value_is_an_unresolved_token() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue_alone(stack)
     cfn_at(stack, "Tested/Queue").add_property_override("VisibilityTimeout", TOKEN)
     assert rules_of(stack) == {"unverified"}
 
 
 def test_an_imported_queue_causes_only_the_imported_queue_warning() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack, queue=imported_queue(stack))
     assert [name for name, _ in all_warnings_of(stack)] == ["imported-queue"]
 
@@ -472,7 +472,7 @@ def test_template_checks_do_not_confuse_identically_named_stacks_in_different_re
 
 
 def test_an_unrelated_stack_does_not_disturb_the_checks() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     other = cdk.Stack(stack.node.root, "Other")
     cdk.CfnOutput(other, "Host", value=cdk.Fn.import_value("host"), export_name="host")
     cdk.CfnResource(other, "Included", type="AWS::SNS::Topic").add_deletion_override("Type")
@@ -481,7 +481,7 @@ def test_an_unrelated_stack_does_not_disturb_the_checks() -> None:
 
 
 def test_a_second_policy_on_a_queue_is_reported() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = MessageQueue(stack, "Tested").queue
     statement = iam.PolicyStatement(actions=["sqs:Get*"], principals=[iam.AccountRootPrincipal()], resources=["*"])
     sqs.QueuePolicy(stack, "Second", queues=[queue]).document.add_statements(statement)
@@ -491,7 +491,7 @@ def test_a_second_policy_on_a_queue_is_reported() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("path", [MAPPING, f"{BUCKET}/Policy"])
 def test_a_conditional_resource_is_reported_as_unverified(path: str) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack)
     expression = cdk.Fn.condition_equals(cdk.Aws.REGION, "us-east-1")
     cfn_at(stack, f"Tested/{path}").cfn_options.condition = cdk.CfnCondition(stack, "If", expression=expression)
@@ -499,7 +499,7 @@ def test_a_conditional_resource_is_reported_as_unverified(path: str) -> None:
 
 
 def test_a_key_that_the_consumer_cannot_use_is_reported() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack)
     cfn_at(stack, f"Tested/{QUEUE}").add_property_override("KmsMasterKeyId", kms.Key(stack, "Key").key_arn)
     ((name, text),) = all_errors_of(stack)
@@ -508,7 +508,7 @@ def test_a_key_that_the_consumer_cannot_use_is_reported() -> None:
 
 
 def test_a_statement_that_denies_what_the_consumer_needs_is_reported() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = pipeline(stack)
     deny = iam.PolicyStatement(effect=iam.Effect.DENY, actions=["sqs:Delete*"], resources=["*"])
     tested.consumer.add_to_role_policy(deny)
@@ -518,7 +518,7 @@ def test_a_statement_that_denies_what_the_consumer_needs_is_reported() -> None:
 
 @pytest.mark.parametrize("target", ["alias", "version", "imported"])
 def test_the_mapping_for_a_function_passed_to_add_consumer_is_checked(target: str) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     function: Any = lambda_.Function(
         stack,
         "Function",
@@ -539,7 +539,7 @@ def test_the_mapping_for_a_function_passed_to_add_consumer_is_checked(target: st
 
 
 def test_a_worker_task_with_too_little_memory_is_reported() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     task = ecs.FargateTaskDefinition(stack, "Task", cpu=512, memory_limit_mib=4096)
     service = ecs.FargateService(stack, "Service", cluster=ecs.Cluster(stack, "Cluster"), task_definition=task)
     image = ecs.ContainerImage.from_registry("worker")
@@ -550,7 +550,7 @@ def test_a_worker_task_with_too_little_memory_is_reported() -> None:
 
 @pytest.mark.parametrize("limit", [{"max_value": 4 * DAY}, {"allowed_values": [str(DAY), str(4 * DAY)]}], ids=str)
 def test_a_retention_parameter_with_a_safe_maximum_is_accepted(limit: dict[str, Any]) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     without_function(stack, retry_for=cdk.Duration.seconds(0))
     parameter = cdk.CfnParameter(stack, "Retention", type="Number", **limit)
     cfn_at(stack, f"Tested/{QUEUE}").add_property_override("MessageRetentionPeriod", parameter.value_as_number)
@@ -558,7 +558,7 @@ def test_a_retention_parameter_with_a_safe_maximum_is_accepted(limit: dict[str, 
 
 
 def test_a_retention_parameter_whose_maximum_is_too_high_is_reported() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     without_function(stack, retry_for=cdk.Duration.seconds(0))
     parameter = cdk.CfnParameter(stack, "Retention", type="Number", max_value=5 * DAY)
     cfn_at(stack, f"Tested/{QUEUE}").add_property_override("MessageRetentionPeriod", parameter.value_as_number)
@@ -570,7 +570,7 @@ def test_a_retention_parameter_whose_maximum_is_too_high_is_reported() -> None:
     "name", ["${%s}", "${%s.Arn}:live", "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${%s}"]
 )
 def test_a_mapping_that_names_its_function_with_fn_sub_is_checked(name: str) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     pipeline(stack)
     mapping = cfn_at(stack, f"Tested/{MAPPING}")
     mapping.function_name = cdk.Fn.sub(name % stack.get_logical_id(cfn_at(stack, f"Tested/{FUNCTION}")))
@@ -579,7 +579,7 @@ def test_a_mapping_that_names_its_function_with_fn_sub_is_checked(name: str) -> 
 
 
 def test_two_queue_policies_with_different_conditions_are_reported_as_unverified_not_wrong() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue = MessageQueue(stack, "Tested").queue
     is_east = cdk.CfnCondition(stack, "IsEast", expression=cdk.Fn.condition_equals(cdk.Aws.REGION, "us-east-1"))
     cfn_at(stack, "Tested/Queue/Policy").cfn_options.condition = is_east
@@ -589,7 +589,7 @@ def test_two_queue_policies_with_different_conditions_are_reported_as_unverified
 
 
 def test_a_retention_shorter_than_the_delivery_delay_is_reported() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     queue_alone(stack)
     cfn_at(stack, "Tested/Queue").add_property_override("MessageRetentionPeriod", 600)
     cfn_at(stack, "Tested/Queue").add_property_override("DelaySeconds", 900)
@@ -600,7 +600,7 @@ def test_a_retention_shorter_than_the_delivery_delay_is_reported() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("state, rules", [("RUNNING", {"event-source"}), ("STOPPED", set())])
 def test_a_pipe_that_reads_the_queue_is_reported(state: str, rules: set[str]) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     source = pipeline(stack).queue.queue.queue_arn
     properties = {"Source": source, "Target": OTHER_QUEUE, "RoleArn": "arn", "DesiredState": state}
     cdk.CfnResource(stack, "Pipe", type="AWS::Pipes::Pipe", properties=properties)
@@ -609,8 +609,8 @@ def test_a_pipe_that_reads_the_queue_is_reported(state: str, rules: set[str]) ->
 
 def test_grant_publish_to_a_tenant_isolated_function_is_reported() -> None:
     granted_to_function, granted_to_role = (
-        make_stack(flags=False, bundling=False),
-        make_stack(flags=False, bundling=False),
+        make_stack(bare=True),
+        make_stack(bare=True),
     )
     tested = pipeline(granted_to_function, isolate_tenants=True)
     tested.grant_publish(tested.function)
@@ -623,7 +623,7 @@ def test_grant_publish_to_a_tenant_isolated_function_is_reported() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("mutable, rules", [(True, set()), (False, {"permissions"})])
 def test_a_role_that_the_app_imports_from_itself_has_its_grants_if_mutable(mutable: bool, rules: set[str]) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     role = iam.Role(stack, "Role", assumed_by=iam.ServicePrincipal("lambda.amazonaws.com"))
     imported = iam.Role.from_role_arn(stack, "Imported", role.role_arn, mutable=mutable)
     function = make_function(stack, role=imported, timeout=cdk.Duration.minutes(3), memory_size=512)
@@ -632,7 +632,7 @@ def test_a_role_that_the_app_imports_from_itself_has_its_grants_if_mutable(mutab
 
 
 def test_a_wildcard_directly_after_the_bucket_arn_allows_its_objects() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = pipeline(stack)
     statements = [
         iam.PolicyStatement(actions=["sqs:*", "dynamodb:*"], resources=["*"]),
@@ -645,7 +645,7 @@ def test_a_wildcard_directly_after_the_bucket_arn_allows_its_objects() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("is_conditional, rules", [(True, set()), (False, {"permissions"})])
 def test_a_denial_behind_a_cloudformation_condition_is_not_reported(is_conditional: bool, rules: set[str]) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     denial = iam.PolicyStatement(effect=iam.Effect.DENY, actions=["sqs:*"], resources=["*"])
     iam.Policy(stack, "Stop", statements=[denial], roles=[pipeline(stack).function.role])
     if is_conditional:
@@ -656,7 +656,7 @@ def test_a_denial_behind_a_cloudformation_condition_is_not_reported(is_condition
 
 @pytest.mark.slow
 def test_a_key_may_name_the_logs_service_with_the_url_suffix() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     key = kms.Key(stack, "Key")
     key.grant_encrypt_decrypt(iam.ServicePrincipal(f"logs.{stack.region}.{stack.url_suffix}"))
     pipeline(stack).function.log_group.node.default_child.kms_key_id = key.key_arn
@@ -664,14 +664,14 @@ def test_a_key_may_name_the_logs_service_with_the_url_suffix() -> None:
 
 
 def test_an_imported_dlq_that_an_override_gives_a_plain_queue_counts_toward_the_retention() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     PayloadBucket(stack, "Payloads").retain_for(sqs.Queue(stack, "Plain"))
     cfn_at(stack, "Plain").add_property_override("RedrivePolicy", {"deadLetterTargetArn": OTHER_QUEUE})
     assert broken_rules_of(stack) == {"payload-retention"}
 
 
 def test_a_conditional_statement_for_an_import_of_the_role_is_not_reported() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     role = iam.Role.from_role_arn(stack, "Imported", pipeline(stack).function.role.role_arn)
     cdk.CfnCondition(stack, "IsEast", expression=cdk.Fn.condition_equals(cdk.Aws.REGION, "us-east-1"))
     mail = cdk.Fn.condition_if("IsEast", {"Effect": "Allow", "Action": "ses:*", "Resource": "*"}, cdk.Aws.NO_VALUE)

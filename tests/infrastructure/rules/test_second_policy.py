@@ -148,7 +148,7 @@ def created_queue(stack):
     ],
 )
 def test_a_second_policy_is_one_error(build, attach):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     resource = build(stack)
     attach(stack, resource)
     (error,) = errors_of(stack, "permissions")
@@ -157,7 +157,7 @@ def test_a_second_policy_is_one_error(build, attach):
 
 @pytest.mark.parametrize("name, errors", [("payloads", 1), ("reports", 0)])
 def test_a_policy_that_spells_out_a_buckets_name_counts(name, errors):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = PayloadBucket(stack, "Payloads")
     bucket.bucket.node.default_child.bucket_name = "payloads"
     without_function(stack, bucket=bucket)
@@ -166,7 +166,7 @@ def test_a_policy_that_spells_out_a_buckets_name_counts(name, errors):
 
 
 def test_a_policy_in_another_stack_counts():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     separate_policy(Stack(stack.node.root, "Partners"), granted_queue(stack))
     assert len(errors_of(stack, "permissions")) == 1
 
@@ -176,7 +176,7 @@ def test_a_policy_in_another_stack_counts():
     [(subscribed_queue, "AWS::SQS::QueuePolicy", "sns"), (own_alarm_topic, "AWS::SNS::TopicPolicy", "cloudwatch")],
 )
 def test_the_advised_call_admits_both_senders_in_one_policy(build, kind, service):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     resource = build(stack)
     resource.add_to_resource_policy(for_partner(resource))
     policies = map(json.dumps, resources(Template.from_stack(stack), kind).values())
@@ -187,14 +187,14 @@ def test_the_advised_call_admits_both_senders_in_one_policy(build, kind, service
 
 @pytest.mark.parametrize("attach", [separate_policy, cfn_policy, inline_policy])
 def test_a_created_queues_second_policy_is_one_error(attach):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     attach(stack, created_queue(stack))
     (error,) = errors_of(stack, "permissions")
     assert "2 policy resources" in error
 
 
 def test_a_resource_that_the_constructs_do_not_use_is_left_alone():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     created_queue(stack)
     separate_policy(stack, sqs.Queue(stack, "Unrelated", enforce_ssl=True))
     assert errors_of(stack, "permissions") == []
@@ -202,7 +202,7 @@ def test_a_resource_that_the_constructs_do_not_use_is_left_alone():
 
 @pytest.mark.parametrize("service, errors", [("events", 1), ("cloudwatch", 0)])
 def test_an_alarm_topics_inline_policy_is_an_error_if_it_shuts_out_cloudwatch(service, errors):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     topic = sns.Topic(stack, "Own")
     statement = for_partner(topic)
     statement.add_service_principal(f"{service}.amazonaws.com")

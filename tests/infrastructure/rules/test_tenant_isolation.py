@@ -38,7 +38,7 @@ BUCKETS = {
     ],
 )
 def test_tenant_isolation_fails_when_the_function_role_itself_can_read_uploaded_files(kind, keys, is_reported):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = BUCKETS[kind](stack)
     tested = pipeline(stack, isolate_tenants=True)
     for tenant in ("acme", "globex"):
@@ -49,7 +49,7 @@ def test_tenant_isolation_fails_when_the_function_role_itself_can_read_uploaded_
 
 @pytest.mark.parametrize("keys, is_reported", [("exports/acme/*", True), ("templates/*", False)])
 def test_synthesis_fails_if_the_function_role_itself_can_read_another_producers_payloads(keys, is_reported):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(stack, "Exports")
     foreign = ForeignMessages(buckets=[bucket], prefix="exports/{tenant}/")
     bucket.grant_read(pipeline(stack, isolate_tenants=True, foreign=foreign).function, keys)
@@ -74,7 +74,7 @@ GRANTS = {
 @pytest.mark.slow
 @pytest.mark.parametrize("way", GRANTS)
 def test_read_access_is_reported_however_it_is_granted(way):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(stack, "Exports", bucket_name="exports")
     foreign = ForeignMessages(buckets=[bucket], prefix="exports/{tenant}/")
     GRANTS[way](pipeline(stack, isolate_tenants=True, foreign=foreign).function.role, bucket)
@@ -84,7 +84,7 @@ def test_read_access_is_reported_however_it_is_granted(way):
 @pytest.mark.slow
 @pytest.mark.parametrize("denied, is_reported", [("s3:GetObject*", False), ("s3:GetObject", True)])
 def test_a_denial_ends_the_error_if_it_covers_versions_too(denied, is_reported):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = pipeline(stack, isolate_tenants=True)
     payloads = tested.bucket.bucket.arn_for_objects("*")
     tested.function.add_to_role_policy(reading("*", "s3:Get*"))
@@ -97,7 +97,7 @@ def test_a_denial_ends_the_error_if_it_covers_versions_too(denied, is_reported):
     "pattern, is_reported", [("acme-*-reports/*", False), ("acme-*/done/*", False), ("acme-*-exports/*", True)]
 )
 def test_a_wildcard_in_a_bucket_name_is_reported_only_if_the_rest_matches(pattern, is_reported):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     bucket = s3.Bucket(stack, "Exports", bucket_name="acme-prod-exports")
     tested = pipeline(stack, isolate_tenants=True, foreign=ForeignMessages(buckets=[bucket], prefix="in/{tenant}/"))
     tested.function.add_to_role_policy(reading(f"arn:aws:s3:::{pattern}"))
@@ -107,7 +107,7 @@ def test_a_wildcard_in_a_bucket_name_is_reported_only_if_the_rest_matches(patter
 @pytest.mark.slow
 @pytest.mark.parametrize("denied_by", ["role", "bucket", None])
 def test_an_aws_managed_policy_may_be_limited_by_a_denial_with_exceptions(denied_by):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = pipeline(stack, isolate_tenants=True)
     bucket = tested.bucket.bucket
     GRANTS["AWS managed policy"](tested.function.role, bucket)
@@ -138,7 +138,7 @@ def role_in(scope, **options):
 
 @pytest.mark.parametrize("access", ["stream", "none"])
 def test_the_payload_role_trusts_only_the_consumer(access):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = pipeline(stack, isolate_tenants=True, payload_access=access)
     assert trusted_by(tested) == [stack.resolve(tested.function.role.role_arn)]
 
@@ -153,14 +153,14 @@ def test_the_payload_role_trusts_only_the_consumer(access):
     ],
 )
 def test_the_payload_role_trusts_a_worker_in_another_stack_without_referring_to_it(worker, name):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = without_function(stack, isolate_tenants=True)
     tested.grant_worker(worker(cdk.Stack(stack.node.root, "Workers")))
     assert trusted_by(tested) == [f"arn:*:iam::*:role/{name}", f"arn:*:iam::*:role/*/{name}"]
 
 
 def test_the_payload_role_does_not_refer_to_a_role_that_depends_on_it():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = pipeline(stack, isolate_tenants=True)
     worker = role_in(stack, role_name="worker")
     worker.node.add_dependency(tested)
@@ -170,7 +170,7 @@ def test_the_payload_role_does_not_refer_to_a_role_that_depends_on_it():
 
 
 def test_the_members_of_a_group_are_not_locked_out():
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     tested = without_function(stack, isolate_tenants=True)
     tested.grant_worker(iam.Group.from_group_name(stack, "Developers", "developers"))
     assert trusted_by(tested) == ["*"]
@@ -179,7 +179,7 @@ def test_the_members_of_a_group_are_not_locked_out():
 
 def test_a_role_that_the_payload_role_does_not_trust_fails_synthesis():
     def errors(*, follows_advice):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         tested = pipeline(stack, isolate_tenants=True)
         role = role_in(stack)
         tested.payload_role.grant_assume_role(role)

@@ -256,7 +256,7 @@ def secret_of(stack):
     ],
 )
 def test_an_inbox_that_another_app_could_share_requires_a_consumer_name(inbox, is_required):
-    unnamed, named = make_stack(flags=False, bundling=False), make_stack(flags=False, bundling=False)
+    unnamed, named = make_stack(bare=True), make_stack(bare=True)
     without_function(unnamed, **inbox(unnamed))
     errors = errors_of(unnamed, "consumer-name")
     assert ["consumer_name='Tested'" in error for error in errors] == [True] * is_required

@@ -213,7 +213,7 @@ KEY = dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
 
 @pytest.mark.parametrize("kind, resource_type", [(dynamodb.Table, "Table"), (dynamodb.TableV2, "GlobalTable")])
 def test_a_shared_table_gets_one_index_beside_an_index_whose_name_is_a_token(kind, resource_type) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     table = kind(stack, "Table", partition_key=KEY, time_to_live_attribute="ttl")
     table.add_global_secondary_index(index_name=cdk.CfnParameter(stack, "Name").value_as_string, partition_key=KEY)
     for name in ("Orders", "Audit"):
@@ -225,7 +225,7 @@ def test_a_shared_table_gets_one_index_beside_an_index_whose_name_is_a_token(kin
 
 @pytest.mark.parametrize("scaled, rules", [(["Orders"], {"table-schema"}), (["Orders", "Audit"], set())])
 def test_each_table_that_scales_warns_until_its_index_scales_too(scaled, rules) -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     for name in ("Orders", "Audit"):
         table = dynamodb.Table(stack, f"{name}Table", partition_key=KEY, time_to_live_attribute="ttl")
         table.auto_scale_write_capacity(min_capacity=5, max_capacity=500)
@@ -236,7 +236,7 @@ def test_each_table_that_scales_warns_until_its_index_scales_too(scaled, rules) 
 
 
 def test_an_open_index_that_is_set_on_the_cfn_table_is_not_added_again() -> None:
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     table = dynamodb.TableV2(stack, "Table", partition_key=KEY, time_to_live_attribute="ttl")
     keys = [{"attributeName": "openShard", "keyType": "HASH"}, {"attributeName": "openSince", "keyType": "RANGE"}]
     index = {"indexName": "open", "keySchema": keys, "projection": {"projectionType": "ALL"}}
@@ -250,7 +250,7 @@ def test_an_open_index_that_is_set_on_the_cfn_table_is_not_added_again() -> None
 
 def test_a_table_without_ttl_is_refused_instead_of_having_its_own_items_expire():
     def wrap(**options):
-        stack = make_stack(flags=False, bundling=False)
+        stack = make_stack(bare=True)
         key = dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
         without_function(stack, inbox=dynamodb.Table(stack, "Table", partition_key=key, **options))
         return only(Template.from_stack(stack), "AWS::DynamoDB::Table")["TimeToLiveSpecification"]
@@ -263,7 +263,7 @@ def test_a_table_without_ttl_is_refused_instead_of_having_its_own_items_expire()
 @pytest.mark.parametrize("kind", [dynamodb.Table, dynamodb.TableV2])
 @pytest.mark.parametrize("token, rule", [("key", "table-schema"), ("ttl", "row-retention")])
 def test_a_table_whose_key_or_ttl_attribute_is_a_token_fails_synthesis(kind, token, rule):
-    stack = make_stack(flags=False, bundling=False)
+    stack = make_stack(bare=True)
     names = {"key": "pk", "ttl": "ttl", token: cdk.CfnParameter(stack, "Name").value_as_string}
     key = dynamodb.Attribute(name=names["key"], type=dynamodb.AttributeType.STRING)
     without_function(stack, inbox=kind(stack, "Table", partition_key=key, time_to_live_attribute=names["ttl"]))
