@@ -14,9 +14,9 @@ doesn't count toward ``max_attempts``::
         CommitUnavailable        The attempt fails, and is refunded
             TransactionConflict  `CallLoop` calls the handler again, as for `LostRace`, but in PostgreSQL
                 Deadlock         The same
-        ItemChanged              The attempt fails, after `CallLoop` has lost too many races
-        Outraced                 The attempt fails, and is refunded
-            NoTimeAfterRace      The same
+        ItemChanged              The attempt fails, because `CallLoop` has lost too many races
+        Outraced                 The attempt fails, and is refunded. It replaces `ItemChanged` in early deliveries
+            NoTimeAfterRace      The attempt fails, and is refunded
 """
 
 from collections.abc import Callable, Mapping
