@@ -44,7 +44,7 @@ from claim_check_ops.operations.dlq.ingests import DeadLetteredNotification
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.operations.dlq.selecting import NoSuchMessage, check_other_tenants, messages_with_id
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.lookup import find, several_tenants, tenant_of
+from claim_check_ops.operations.events.lookup import END_OF_TIME, EventIds, find, several_tenants, tenant_of
 from claim_check_ops.shell.suggestions import suggest
 
 _INCOMPLETE_FILE: Final = "incomplete"
@@ -99,13 +99,12 @@ def find_message(dlq: DeadLetterQueue, identity: str) -> tuple[Sample, DeadLette
 def _kept_in_inbox(dlq: DeadLetterQueue, identity: str) -> list[DeadLetteredMessage]:
     settings = dlq.settings
     blocks = settings.dlq_url is None
-    rows = find(dlq.inbox, identity, consumer=settings.consumer)
+    rows = find(dlq.inbox, identity, consumer=settings.consumer, tenant=None)
     if blocks and not any(identity in {row.key, row.sqs_message_id} for row in rows):  # other IDs aren't unique
-        completed = find(dlq.inbox, identity, consumer=settings.consumer, places=["completed"])
-        rows = list({row.key: row for row in (*rows, *completed)}.values())
+        completed = dlq.inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)  # scans the whole table
+        rows = list({row.key: row for row in (*rows, *filter(EventIds([identity]).of, completed))}.values())
     rows = [row for row in rows if _can_be_exported(row, blocks=blocks)]
-    tenants = set(map(tenant_of, rows))
-    if len(tenants) > 1:
+    if len(tenants := set(map(tenant_of, rows))) > 1:
         choices = ", ".join(sorted(f"{shlex.quote(row.key)} (tenant {tenant_of(row)})" for row in rows))
         raise InvalidSetting(f"{identity}: {several_tenants(tenants)}. Fix: name one of these: {choices}")
     kept = [row for row in rows if row.kept_message.is_readable]

@@ -7,11 +7,12 @@ operator means may have completed by now, or SQS may not have returned its messa
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
+from itertools import chain, islice
 
 from botocore.exceptions import ClientError
 
 from claim_check.errors import ClaimCheckError, InvalidSetting
-from claim_check.inbox import Status
+from claim_check.inbox import InboxRow, Status
 from claim_check.spec.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops.operations.defaults import MAX_LOOKUP_ROWS
 from claim_check_ops.operations.dlq.queue import AT_LIMIT, DeadLetterQueue, Observer, Sample
@@ -19,7 +20,7 @@ from claim_check_ops.operations.dlq.uploads import dropped_original
 from claim_check_ops.operations.dlq.views import why_unseen
 from claim_check_ops.operations.events.advice import next_step
 from claim_check_ops.operations.events.dead_letters import DeadLetteredMessage
-from claim_check_ops.operations.events.lookup import EventIds, TooManyRows, find, several_tenants, tenant_of
+from claim_check_ops.operations.events.lookup import END_OF_TIME, EventIds, find, several_tenants, tenant_of
 from claim_check_ops.operations.events.selection import Selection, if_expired
 from claim_check_ops.shell.suggestions import suggest
 
@@ -130,6 +131,7 @@ def checked_selection(
 def require_certain_tenant(
     dlq: DeadLetterQueue, identity: str, named: Sequence[DeadLetteredMessage], *, unseen: int
 ) -> None:
+    """Search all rows for other tenants. On a large inbox it raises, so ``delete`` and ``redrive`` can't use it."""
     tenants = _tenants_in_doubt(dlq, identity, named)
     if tenants and (doubt := _doubt(dlq, identity, tenants, unseen=unseen)):
         raise InvalidSetting(
@@ -142,21 +144,16 @@ def check_other_tenants(
     dlq: DeadLetterQueue, ids: Sequence[str], selected: Sequence[DeadLetteredMessage], *, unseen: int = 0
 ) -> None:
     """Warn if another tenant has an unfinished or deleted event with an ID. Raise if it may be ``unseen``."""
-    in_doubt = {
-        identity: tenants
-        for identity in ids
-        if (tenants := _tenants_in_doubt(dlq, identity, [message for message in selected if identity in message.ids]))
-    }
+    in_doubt = {identity: tenants for identity in ids if (tenants := _tenants_in_doubt(dlq, identity, selected))}
     if not in_doubt:
         return
     try:
-        rows = find(dlq.inbox, *in_doubt, consumer=dlq.settings.consumer, places=["unfinished"])
+        rows = list(islice(dlq.inbox.open_rows(dlq.settings.consumer), MAX_LOOKUP_ROWS))
     except ClaimCheckError, ClientError:  # permission to search the inbox is optional
         dlq.observer.warn("Warning: The inbox could not be searched for other tenants with this ID.")
         return
     for identity, tenants in in_doubt.items():
-        named = EventIds([identity])
-        others = [row for row in rows if named.of(row) and tenant_of(row) not in tenants]
+        others = _of_other_tenants(rows, identity, tenants)
         problem = several_tenants(tenants.union(map(tenant_of, others)))
         if unseen and any(row.status is Status.DEAD_LETTERED for row in others):
             raise InvalidSetting(f"--id {identity}: {problem}. Fix: add --tenant")
@@ -164,13 +161,13 @@ def check_other_tenants(
             dlq.observer.warn(f"Warning: {identity}: {problem}. Selected: {', '.join(sorted(tenants))}.")
 
 
-def _tenants_in_doubt(dlq: DeadLetterQueue, identity: str, named: Sequence[DeadLetteredMessage]) -> set[str]:
-    """Return the messages' tenants, unless the ID is unique, as an SQS message ID or a dropped file's ID is."""
+def _tenants_in_doubt(dlq: DeadLetterQueue, identity: str, messages: Sequence[DeadLetteredMessage]) -> set[str]:
+    """Return the tenants whose messages have an ID, unless it's unique, as an SQS message ID or a dropped file's is."""
     if len(dlq.settings.tenants) == 1 or dlq.ingest is not None:
         return set()
     return {
         event.tenant_id
-        for message in named
+        for message in messages
         if (event := message.envelope) is not None
         and identity in {event.message_id, event.idempotency_key} - {message.id, message.delivery.first_message_id}
         and dropped_original(message.delivery, event, dlq.settings) is None
@@ -180,13 +177,20 @@ def _tenants_in_doubt(dlq: DeadLetterQueue, identity: str, named: Sequence[DeadL
 def _doubt(dlq: DeadLetterQueue, identity: str, tenants: set[str], *, unseen: int) -> str | None:
     if unseen:
         return f"another tenant may use this ID too, because about {unseen:,} dead-lettered messages were not received"
-    doubt = None
+    consumer = dlq.settings.consumer
     try:
-        rows = find(dlq.inbox, identity, consumer=dlq.settings.consumer, places=["all"])
-    except TooManyRows as error:
-        rows = error.found
-        doubt = f"another tenant may use this ID too, and the inbox has more than {MAX_LOOKUP_ROWS:,} rows to search"
+        unfinished = dlq.inbox.open_rows(consumer)
+        completed = dlq.inbox.completed_rows(consumer, after=0, before=END_OF_TIME)
+        rows = list(islice(chain(unfinished, completed), MAX_LOOKUP_ROWS + 1))
     except ClaimCheckError, ClientError:
         return "another tenant may use this ID too, and the inbox could not be searched"
-    known = tenants.union(map(tenant_of, rows))
-    return doubt if known == tenants else several_tenants(known)
+    if others := _of_other_tenants(rows, identity, tenants):
+        return several_tenants(tenants.union(map(tenant_of, others)))
+    if len(rows) > MAX_LOOKUP_ROWS:
+        return f"another tenant may use this ID too, and the inbox has more than {MAX_LOOKUP_ROWS:,} rows to search"
+    return None
+
+
+def _of_other_tenants(rows: Sequence[InboxRow], identity: str, tenants: set[str]) -> list[InboxRow]:
+    ids = EventIds([identity])
+    return [row for row in rows if ids.of(row) and tenant_of(row) not in tenants]

@@ -9,21 +9,16 @@ from claim_check import inbox_stores
 from claim_check.inbox import InboxRow
 from claim_check.settings import ConsumerSettings
 from claim_check.spec.tables import InboxState
-from claim_check_ops.operations.events.lookup import find
+from claim_check_ops.operations.events.lookup import find, find_completed
 from claim_check_ops.operations.events.row_views import row_document
 from claim_check_ops.operations.events.selection import Selection
 
 
 def rows_with_id(settings: ConsumerSettings, identity: str, *, tenant: str | None, max_rows: int) -> list[InboxRow]:
-    return find(
-        inbox_stores.inbox_table(settings.inbox_table),
-        identity,
-        consumer=settings.consumer,
-        tenant=tenant,
-        places=["keys", "unfinished", "some completed"],
-        max_rows=max_rows,
-        with_rejections=settings.dlq_url is None,
-    )
+    store = inbox_stores.inbox_table(settings.inbox_table)
+    consumer, blocks = settings.consumer, settings.dlq_url is None
+    rows = find(store, identity, consumer=consumer, tenant=tenant, max_rows=max_rows, with_rejections=blocks)
+    return rows or find_completed(store, identity, consumer=consumer, tenant=tenant, max_rows=max_rows)
 
 
 class UnfinishedRows(NamedTuple):

@@ -17,7 +17,7 @@ from claim_check.spec.limits import KIB
 from claim_check_ops.operations.dlq.inbox_copies import kept_delivery, why_no_copy
 from claim_check_ops.operations.dlq.queue import DeadLetterQueue
 from claim_check_ops.operations.events.advice import how_to_republish, next_step
-from claim_check_ops.operations.events.lookup import find
+from claim_check_ops.operations.events.lookup import find, find_completed
 from claim_check_ops.operations.events.row_views import row_document
 from claim_check_ops.operations.inbox.rerun import KeptMessages, RerunPlanner
 from claim_check_ops.shell.suggestions import suggest
@@ -77,8 +77,7 @@ def skip_event(
         # Unlike a deletion, a skip also drops the event if it's sent again.
         rows = [row for row in named if not row.is_completed]
     if not rows:
-        known = named or find(store, identity, consumer=settings.consumer, tenant=tenant, places=["some completed"])
-        _reject_skipped(identity, known)
+        _reject_skipped(identity, named or find_completed(store, identity, consumer=settings.consumer, tenant=tenant))
         raise InvalidSetting(_why_not_skippable(identity, named, settings, now))
     _reject_ambiguous(identity, rows + [row for row in named if row not in rows and _is_being_retried(row)])
     if not dry_run:

@@ -60,10 +60,10 @@ def add_event(pipeline, tenant, state):
         pipeline.run("inbox", "skip", "1001", "--tenant", tenant, "--go")
 
 
-def put_finished_rows_first(rows):
-    """Make a search give up before it reaches the last of ``rows``, which must be finished."""
+def put_finished_rows_first(rows, count=MAX_LOOKUP_ROWS):
+    """Insert copies before the last of ``rows``, which must be finished. By default, no search then reaches it."""
     key, last = rows.popitem()
-    for number in range(MAX_LOOKUP_ROWS):
+    for number in range(count):
         rows[f"{key}{number}"] = replace(last, key=f"{key}{number}", message_id=f"other-{number}")
     rows[key] = last
 
@@ -85,3 +85,13 @@ def test_an_id_that_another_tenant_may_use(tmp_path, monkeypatch, has_dlq, comma
     result = run_cli(*command.split(), env=pipeline.variables)
     assert (result.exit_code, "globex" in result.output) == outcome, result.output
     assert "acme" in result.output
+
+
+def test_replace_names_a_tenant_in_the_first_row_beyond_its_limit(tmp_path, monkeypatch):
+    (tmp_path / "new.json").write_text("[]")
+    pipeline = BlockingPipeline(monkeypatch)
+    pipeline.settings = pipeline.world.dlq().settings
+    add_event(pipeline, "acme", "dead-lettered")
+    add_event(pipeline, "globex", "completed")
+    put_finished_rows_first(pipeline.world.table.rows, MAX_LOOKUP_ROWS - 1)
+    assert "acme, globex" in pipeline.run("dlq", "replace", "1001", str(tmp_path / "new.json"), code=2)

@@ -15,7 +15,7 @@ from claim_check.messages.envelope_codec import encode
 from claim_check_ops.discovery.catalog import Catalog
 from claim_check_ops.operations.erase.messages import erase_messages
 from claim_check_ops.operations.erase.report import ErasureReport
-from claim_check_ops.operations.events.lookup import find
+from claim_check_ops.operations.events.lookup import find, find_completed
 from claim_check_ops.operations.events.selection import Selection
 from claim_check_ops.shell import aws
 from tests.support.cli import run_cli
@@ -226,7 +226,7 @@ def test_another_tenants_event_is_not_found() -> None:
 def test_an_inbox_search_omits_the_helper_row_that_maps_a_file_name_to_an_event() -> None:
     event = row("COMPLETED", "upload")
     link = replace(row("COMPLETED", "name"), owner=REPLACING, message_id="upload")
-    assert find(reader(event, link), "upload", consumer="documents", places=["some completed"]) == [event]
+    assert find_completed(reader(event, link), "upload", consumer="documents", tenant=None) == [event]
     assert found("name", event, link, tenant="t-1") == []
 
 
