@@ -97,7 +97,7 @@ class Watcher:
         This returns only once both threads are done, with the result of ``time_out``, or None if it wasn't called.
         """
         began = time.monotonic()
-        ended = Future[None]()  # tells the other thread that `run` is over
+        ended: Future[None] = Future()  # tells the other thread that `run` is over
         process = os.getpid()
 
         def watch() -> Result | None:
