@@ -95,10 +95,11 @@ def _invoke(invoke: Callable[[typer.Context], object], context: typer.Context) -
 
     A command has its own `terminal.exit_codes` only for another code or a hint, or to act on the error afterward.
     """
-    with ExitStack() as until_return, terminal.exit_codes():
-        command = _apply(context, _until_exit if owns_process(context) else until_return)
+    with ExitStack() as until_return:
+        with terminal.exit_codes():
+            command = _apply(context, _until_exit if owns_process(context) else until_return)
         name = context.command_path.removeprefix(context.find_root().command_path).strip()
-        with running(command), reporting_interruption(name):
+        with running(command), reporting_interruption(name), terminal.exit_codes():
             return invoke(context)
 
 

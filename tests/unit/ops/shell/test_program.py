@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import typer
 from botocore.client import BaseClient
+from botocore.exceptions import ClientError
 
 from claim_check_ops.__main__ import main
 from claim_check_ops.cli import app
@@ -119,6 +120,14 @@ def test_an_interrupted_preview_says_that_nothing_changed(interrupted, words):
 
 def test_an_interrupted_search_does_not_look_like_an_empty_result(interrupted):
     assert interrupted("find") == "Interrupted."
+
+
+def test_an_interruption_is_reported_while_an_error_looks_up_its_account(interrupted, monkeypatch):
+    def not_found(*_, **__):
+        raise ClientError({"Error": {"Code": "NoSuchBucket"}}, "HeadBucket")
+
+    monkeypatch.setattr("claim_check_ops.cli.verify.plan_for", not_found)
+    assert interrupted("verify Shop") == f"Interrupted. {ADVICE['verify']}"
 
 
 def test_all_advice_is_for_commands_that_exist():
