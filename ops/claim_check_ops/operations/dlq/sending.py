@@ -10,7 +10,7 @@ per second, or find the source queue of a copy that the consumer sent.
 
 from collections import Counter
 from collections.abc import Callable, Container, Generator, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -120,17 +120,21 @@ class Redrive:
         self._waiting_groups: set[str] = set()  # spans the archive and the queue, which is read after it
         self._refused_groups: set[str | None] = set()  # groups with a copy that SQS rejected
 
-    def run(self, sources: Sequence[Source] = ()) -> Report:
-        """Send the messages of ``sources``, which default to the dead-letter queue and its archive.
+    def run(self) -> Report:
+        """Redrive the dead-letter queue and its archive, and release what stays. Errors are reported, not raised."""
+        self._dlq.watch_fifo_archive(lambda: self._heartbeat(self._report))
+        return self._run(self._dlq.sources(self._report.hidden))
 
-        At the end, all held messages are released. Errors are recorded in the report instead of raised.
-        """
+    def run_from(self, source: Source) -> Report:
+        """Like `run`, but read only ``source``. Never receive from ``dlq``, which may be the consumer's live queue."""
+        return self._run(nullcontext([source]))
+
+    def _run(self, sources: AbstractContextManager[Sequence[Source]]) -> Report:
         report = self._report
-        self._dlq.watch_fifo_archive(lambda: self._heartbeat(report))
         with ExitStack() as reading:
             try:
                 with suppress(_Finished):
-                    for source in sources or reading.enter_context(self._dlq.sources(report.hidden)):
+                    for source in reading.enter_context(sources):
                         self._drain(source)
                 self._accounts.end_run()
                 self._settle()

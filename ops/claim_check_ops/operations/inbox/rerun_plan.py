@@ -67,7 +67,7 @@ class RerunPlan:
         options = RedriveOptions(selection=Selection(), limit=self.limit)
         with progress(len(source.rows)) as on_progress:
             redrive = Redrive(source.dlq, self.planner, options, run=secrets.token_hex(6), on_progress=on_progress)
-            report = redrive.run([source])
+            report = redrive.run_from(source)
         _name_unsent(report.stayed, source)
         is_unfinished = isinstance(source, FormerMessages) and _name_unfinished(report, source)
         report.leaves_work_undone = self.leaves_work_undone or is_unfinished

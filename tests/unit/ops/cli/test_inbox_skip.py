@@ -46,6 +46,19 @@ def block(pipeline, *, inline=True, age=0):
     return sent, published
 
 
+@pytest.mark.parametrize("options", [(), ("--go",)])
+@pytest.mark.parametrize("identity, code", [("e-1", 0), ("unknown", 1)])
+def test_a_rerun_never_receives_from_the_live_queue(pipeline, identity, code, options):
+    world = pipeline.world
+    block(pipeline)
+    pipeline.run("inbox", "skip", "e-1", "--go")
+    pipeline.settle()
+    world.send()
+    world.busy.meanwhile = lambda: world.deliver(pipeline.consumer(pipeline.record))
+    pipeline.run("inbox", "rerun", "--id", identity, *options, code=code)
+    assert world.queue.receives == []
+
+
 def test_rerun_reports_a_failure_when_an_operator_skips_the_event_again(pipeline):
     world = pipeline.world
     block(pipeline)
