@@ -71,7 +71,7 @@ def put_finished_rows_first(rows, count=MAX_LOOKUP_ROWS):
 @pytest.mark.parametrize(
     "has_dlq, command, state, outcome", [*cases(WITH_DLQ, has_dlq=True), *cases(WITHOUT_DLQ, has_dlq=False)]
 )
-def test_an_id_that_another_tenant_may_use(tmp_path, monkeypatch, has_dlq, command, state, outcome):
+def test_an_id_that_another_tenant_may_use(tmp_path, monkeypatch, *, has_dlq, command, state, outcome):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "new.json").write_text("[]")
     pipeline = BlockingPipeline(monkeypatch)
