@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
     from claim_check import Consumer, Producer
     from claim_check.aws.session import Clients
-    from claim_check.consume.processor import Handler
     from claim_check.dynamodb.transaction import Transaction
     from claim_check.handler.message import Message
+    from claim_check.handler.signatures import Handler
     from claim_check.runtime import Runtime
 
 MAX_PAYLOAD_BYTES: Final = 2 * GIB

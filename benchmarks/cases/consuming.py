@@ -29,7 +29,7 @@ from claim_check.spec.limits import KIB
 if TYPE_CHECKING:
     from benchmarks.sides import Round
     from claim_check import Consumer, Message, Transaction
-    from claim_check.consume.processor import Handler
+    from claim_check.handler.signatures import Handler
 
 _ORM_BATCH: Final = 500
 _INSERT: Final = "INSERT INTO upload (id, bytes) VALUES (%s, %s)"

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from benchmarks.contention.queue import Queue
     from benchmarks.contention.workloads import Workload
-    from claim_check.consume.processor import Handler
+    from claim_check.handler.signatures import Handler
 
 START_SECONDS: Final = 60.0
 FORK: Final = multiprocessing.get_context("fork")

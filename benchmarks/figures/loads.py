@@ -46,8 +46,8 @@ from claim_check.sql.connecting import database
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
     from claim_check import Consumer
-    from claim_check.consume.processor import Handler
     from claim_check.dynamodb.transaction import Transaction
+    from claim_check.handler.signatures import Handler
 
 ROUNDS: Final = 3
 DYNAMODB_ROWS: Final = 10_000

@@ -23,8 +23,8 @@ from claim_check import Event, Message, PermanentError, Transaction
 from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
 from claim_check.aws.wiring import consumer, producer
-from claim_check.consume.processor import Handler
 from claim_check.dead_letters.messages import redriven_copy
+from claim_check.handler.signatures import Handler
 from claim_check.messages.delivery import Delivery
 from claim_check.outbox.wiring import outbox, relay
 from claim_check.runtime import Runtime

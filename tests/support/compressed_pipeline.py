@@ -7,7 +7,7 @@ from typing import Any
 from claim_check import Event, Message
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
-from claim_check.consume.processor import Handler
+from claim_check.handler.signatures import Handler
 from claim_check.messages.payload_kinds import Claim
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings

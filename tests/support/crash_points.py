@@ -7,7 +7,6 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import Any
 
-from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     AccessDenied,
@@ -17,6 +16,7 @@ from claim_check.errors import (
     Unavailable,
 )
 from claim_check.handler.message import Message
+from claim_check.handler.signatures import Handler
 from claim_check.messages.envelope_codec import decode
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim

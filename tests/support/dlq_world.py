@@ -8,11 +8,11 @@ from typing import Any, cast
 from botocore.exceptions import ClientError
 
 from claim_check.consume.batch import Consumer
-from claim_check.consume.processor import Handler
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.handler.message import Message
+from claim_check.handler.signatures import Handler
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
 from claim_check.messages.payload_kinds import Claim
 from claim_check.settings import ConsumerSettings, ForeignMessages

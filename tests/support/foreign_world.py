@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from claim_check.consume.batch import Consumer
-from claim_check.consume.processor import Handler
 from claim_check.foreign.extended_client import POINTER_CLASS
+from claim_check.handler.signatures import Handler
 from claim_check.inbox import InboxRow
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.payloads.writer import PayloadWriter

@@ -2,12 +2,12 @@
 
 from typing import Any
 
-from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     Unavailable,
 )
 from claim_check.handler.message import Message
+from claim_check.handler.signatures import Handler
 from tests.support.harness import (
     BUCKET,
     DOCUMENTS,

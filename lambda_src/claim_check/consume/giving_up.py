@@ -47,7 +47,7 @@ class DeadLetter:
 
     def reject(self, task: Task, error: PermanentError) -> Outcome:
         """Give up a message before any attempt. Its event may have a row from another message, which isn't changed."""
-        return self._send(task, Reason(error.code, storable_text(error)), self.inbox.start_dead_lettering_unclaimed)
+        return self._send(task, Reason(error.code, storable_text(error)), self.inbox.start_dead_lettering_apart)
 
     def after_attempt(self, task: Task, reason: Reason, row: InboxRow) -> Outcome:
         """Give up a message whose lease this delivery holds."""

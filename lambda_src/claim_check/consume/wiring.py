@@ -13,8 +13,9 @@ from claim_check.consume.batch import Consumer
 from claim_check.consume.brief_failures import FailureCounter
 from claim_check.consume.dead_lettering import DeadLetterSender
 from claim_check.consume.outcomes import MessageProcessor
-from claim_check.consume.processor import Handler, Processor
+from claim_check.consume.processor import Processor
 from claim_check.handler.loading import load
+from claim_check.handler.signatures import Handler
 from claim_check.inbox import UNLIMITED_ATTEMPTS, Inbox
 from claim_check.inbox_stores import inbox_table
 from claim_check.messages.delivery import QueueLimits

@@ -53,7 +53,7 @@ Each transition is a method of `Inbox`::
     any state                          COMPLETED        erase                  claim-check erase
 
 Some rejected messages must not change an event's row. For example, an undecodable message names no event, and a
-conflicting message reuses the key of a different event. `Inbox.start_dead_lettering_unclaimed` tracks such a message in
+conflicting message reuses the key of a different event. `Inbox.start_dead_lettering_apart` tracks such a message in
 a separate row, keyed by the SQS message ID.
 
 Start with `gate.may_take`, the condition of the first write, and `store.Guard`, that of the second. `Inbox` makes the

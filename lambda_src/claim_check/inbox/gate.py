@@ -49,7 +49,7 @@ class Verdict(Enum):
     DUPLICATE = auto()
     """The event is already completed, perhaps by a consumer that crashed right after its commit. Delete the message."""
     DONE = auto()
-    """The event was completed under this delivery's own token. Delete the message."""
+    """The event is completed, under the very token that this delivery tried to write. Delete the message."""
     CONFLICT = auto()
     """The idempotency key was already used for different content. Dead-letter the message, and leave the row alone."""
     WAIT = auto()

@@ -5,10 +5,13 @@
     no row, FAILED -------gate-------------------> IN_PROGRESS     the first attempt, or a retry
     IN_PROGRESS ----------gate-------------------> IN_PROGRESS     a takeover, after the lease has expired
     DEAD_LETTERED --------gate-------------------> IN_PROGRESS     a redrive
+    DEAD_LETTERING -------gate-------------------> IN_PROGRESS     a redrive, after a crash while dead-lettering
+    IN_PROGRESS ----------extend, advance--------> IN_PROGRESS     a worker's heartbeat, or a batch of a load
     IN_PROGRESS ----------complete---------------> COMPLETED
     IN_PROGRESS ----------fail-------------------> FAILED
     IN_PROGRESS, FAILED --start_dead_lettering---> DEAD_LETTERING
     DEAD_LETTERING -------finish_dead_lettering--> DEAD_LETTERED
+    DEAD_LETTERING -------reopen-----------------> FAILED          the DLQ has been removed
     COMPLETED ------------rerun------------------> FAILED          by an operator: see `claim_check.inbox.repairs`
 
 The gate stores a new random *owner token* in the row. Each later write has a `Guard`, which requires the row to still
@@ -123,7 +126,8 @@ class Inbox:
         if row is None:
             raise Unavailable("the inbox row was deleted while the gate was checking it")
         if isinstance(reply, Taken):
-            load_advanced = row.attempts == 1 and row.position.loops > 0  # a load that made progress is no suspect
+            # A load's progress resets the count, so its previous attempt committed a batch, and is no suspect.
+            load_advanced = row.attempts == 1 and row.position.loops > 0
             crashed = (reply.interrupted and not load_advanced) or row.last_code == ErrorCode.HANDLER_CRASHED
             lease = Lease(row, possibly_crashing=crashed, interrupted=reply.interrupted)
             return self._with_copy(lease, envelope, delivery)  # does nothing if the consumer has a DLQ
@@ -264,7 +268,7 @@ class Inbox:
         This state has a lease too, or the row could get stuck: after a crash, SQS may move the message to the DLQ
         itself, and its redrive looks like a different message. At worst, the DLQ ends up with two copies.
         """
-        spent = row.attempts_spent if row.state == "DEAD_LETTERING" else max(1, row.attempts)
+        spent = row.attempts_spent if row.state == "DEAD_LETTERING" else max(1, row.attempts)  # only for reports
         dead_lettering = self._changed(
             row,
             state="DEAD_LETTERING",
@@ -292,7 +296,7 @@ class Inbox:
         failed = self._changed(row, state="FAILED", lease_until=0.0)
         self._replace(failed, Guard.of(row, "DEAD_LETTERING", with_lease=True))
 
-    def start_dead_lettering_unclaimed(
+    def start_dead_lettering_apart(
         self, delivery: Delivery, *, code: str, text: str, lease_seconds: float
     ) -> InboxRow | None:
         """Start dead-lettering a message that has no row of its own, because it's undecodable or a `Conflict`.

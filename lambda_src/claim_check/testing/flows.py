@@ -23,8 +23,8 @@ from uuid import uuid4
 
 from claim_check.consume.batch import Consumer
 from claim_check.consume.outcomes import DEFERRED_BRIEFLY, Outcome
-from claim_check.consume.processor import Handler
 from claim_check.errors import WAITING, ErrorCode, InvalidSetting
+from claim_check.handler.signatures import Handler
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.event import id_text
 from claim_check.metrics import Metric

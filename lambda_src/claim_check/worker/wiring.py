@@ -6,8 +6,8 @@ from claim_check.aws.powertools import consumer_runtime
 from claim_check.aws.regions import region_of
 from claim_check.aws.session import Clients, shared
 from claim_check.aws.sqs import queue_at
-from claim_check.consume.processor import Handler
 from claim_check.consume.wiring import consumer
+from claim_check.handler.signatures import Handler
 from claim_check.messages.delivery import MessageQueue
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings

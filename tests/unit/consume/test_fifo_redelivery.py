@@ -4,10 +4,10 @@ from collections.abc import Callable
 
 import pytest
 
-from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import PublishError, Unavailable
 from claim_check.handler.message import Message
+from claim_check.handler.signatures import Handler
 from claim_check.messages.delivery import VisibilityChange
 from claim_check.spec.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS, receive_count_for
 from claim_check.spec.limits import DEFAULT_MAX_ATTEMPTS, LEASE_SLACK_SECONDS

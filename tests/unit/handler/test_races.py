@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from claim_check.consume import group_pool
-from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode, Unavailable
 from claim_check.handler.message import Message
+from claim_check.handler.signatures import Handler
 from claim_check.inbox import InboxRow
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope_codec import encode

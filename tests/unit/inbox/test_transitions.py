@@ -492,7 +492,7 @@ def test_a_duplicate_is_not_acknowledged_if_its_row_changes_while_the_ttl_is_bei
 
 def dead_letter_unclaimed(world, receive_count=2):
     delivery = replace(DELIVERY, receive_count=receive_count)
-    return world.inbox().start_dead_lettering_unclaimed(delivery, code="Bad", text="why", lease_seconds=30)
+    return world.inbox().start_dead_lettering_apart(delivery, code="Bad", text="why", lease_seconds=30)
 
 
 def test_dead_lettering_an_unidentified_message_creates_its_row_in_one_write(world):

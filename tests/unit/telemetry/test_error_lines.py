@@ -14,10 +14,10 @@ from aws_lambda_powertools import Logger
 
 from claim_check import errors
 from claim_check.aws.powertools import PowertoolsTelemetry
-from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ERROR_CODES, ErrorCode
 from claim_check.handler.message import Message
+from claim_check.handler.signatures import Handler
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.envelope import Envelope
 from claim_check.messages.envelope_codec import encode

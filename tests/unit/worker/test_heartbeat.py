@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode, PermanentError, Unavailable
 from claim_check.handler.message import Message
+from claim_check.handler.signatures import Handler
 from claim_check.metrics import Metric
 from claim_check.spec.backoff import DEFAULT_BACKOFF, receive_count_for
 from claim_check.spec.limits import SQS_MAX_VISIBILITY_SECONDS

@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     DeadlineExceeded,
@@ -14,6 +13,7 @@ from claim_check.errors import (
     Unavailable,
 )
 from claim_check.handler.message import Message
+from claim_check.handler.signatures import Handler
 from claim_check.metrics import Metric
 from claim_check.sharing.permits import Permits
 from claim_check.worker.heartbeat import RECEIVED_SECONDS
