@@ -15,7 +15,7 @@ doesn't count toward ``max_attempts``::
             TransactionConflict  `CallLoop` calls the handler again, as for `LostRace`, but in PostgreSQL
                 Deadlock         The same
         ItemChanged              The attempt fails, because `CallLoop` has lost too many races
-        Outraced                 The attempt fails, and is refunded. It replaces `ItemChanged` in early deliveries
+        Outraced                 The attempt fails, and is refunded. It's `ItemChanged` in the first ten deliveries
             NoTimeAfterRace      The attempt fails, and is refunded
 """
 

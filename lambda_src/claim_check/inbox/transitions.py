@@ -57,7 +57,7 @@ class Lease:
     """The right to process an event and commit the result."""
 
     row: InboxRow  # as this delivery last wrote it, including the owner token
-    possibly_crashing: bool  # some earlier attempt never finished, and didn't commit any part of a load
+    possibly_crashing: bool  # an earlier attempt may never have finished, and committed no part of a load
     interrupted: bool = False  # the previous attempt never finished
     copy: Callable[[], str] | None = field(default=None, compare=False, repr=False)  # see `Inbox._with_copy`
 

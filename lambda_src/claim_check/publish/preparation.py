@@ -217,7 +217,7 @@ class Preparation:
         )
         body, format_attributes = self._format.encode(envelope)
         strings = {ATTRIBUTE_EVENT_TYPE: event.event_type, ATTRIBUTE_TENANT_ID: event.tenant_id, **event.attributes}
-        # SQS allows ten attributes. One stays free for a dead-letter reason, and tracing gets any that are left.
+        # SQS allows ten attributes. One stays free for a dead-letter reason, and tracing gets the rest: 0 or more.
         spare = SQS_MAX_ATTRIBUTES - 1 - len(strings) - len(format_attributes)
         strings.update(list(draft.trace_context.items())[:spare])
         attributes = {name: MessageAttribute(data_type="String", value=value) for name, value in strings.items()}
