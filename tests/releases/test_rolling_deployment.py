@@ -22,8 +22,9 @@ import json, os, threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from unittest.mock import patch
+from typer.testing import CliRunner  # the release's own helpers may lack run_cli
 from claim_check import AlreadyStaged
-from tests.support.cli import run_cli
+from claim_check_ops.cli import app
 from tests.support.stored_data import Pipeline, Rejected, declaration, event
 
 LINES = [{"sku": f"item-{number}", "quantity": number, "status": "confirmed"} for number in range(16)]
@@ -35,7 +36,7 @@ def publish_each_kind():
     pipeline.publish(event("extended"), inline="never", wire_format="extended-client")
 
 def command(line):
-    result = run_cli(*line.split(), env=pipeline.variables(handler="orders:handle"))
+    result = CliRunner().invoke(app, line.split(), env=pipeline.variables(handler="orders:handle"))
     assert result.exit_code == 0, result.output
     return result.stdout
 

@@ -322,7 +322,7 @@ def test_a_deadlock_between_two_resumable_loads_retries_a_batch_without_ending_e
 
     def load(first):
         def apply(numbers, tx):
-            closed.extend(lease._closed for lease in leases)
+            closed.extend(lease.is_closed for lease in leases)
             for number in numbers:
                 tx.connection.execute("UPDATE total SET n = n + 1 WHERE id = %s", [(first + number) % 2])
                 if first not in waited:
