@@ -1,10 +1,12 @@
-"""Chooses how many processes run the tests, unless ``TEST_PROCESSES`` says so.
+"""Chooses how many processes run the tests, unless ``TEST_PROCESSES`` says so, and the order in which they get files.
 
 Each process has its own emulator, and runs whole files. Tests wait for queues, so it pays to have more processes than
 cores. The quick tests wait little, and a second extra process would only repeat the imports and start more servers.
 """
 
 import os
+from collections import defaultdict
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -35,5 +37,16 @@ def usable_memory(cgroup: Path = Path("/sys/fs/cgroup")) -> int:
 
 def processes_for(cores: int, memory: int, *, only_quick_tests: bool) -> int:
     fit_in_memory = int((memory - _MEMORY_FOR_MYPY) / _MEMORY_PER_PROCESS)
-    extra = 1 if only_quick_tests else 2
+    extra = 1 if only_quick_tests else 3
     return max(1, min(cores + extra, fit_in_memory))
+
+
+def spread(files: Iterable[str]) -> dict[str, float]:
+    """Give each file a place between 0 and 1, so that every folder of ``tests`` is spread over the whole run.
+
+    The integration tests mostly wait, and the template tests mostly compute, so together they keep the cores busy.
+    """
+    folders = defaultdict(list)
+    for file in dict.fromkeys(files):
+        folders[Path(file).parts[:2]].append(file)
+    return {file: number / len(folder) for folder in folders.values() for number, file in enumerate(folder)}
