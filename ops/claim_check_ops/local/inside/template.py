@@ -37,7 +37,7 @@ def _warm_up() -> None:
     session.create_loader = functools.cache(loaders.create_loader)
     # The library has a loader of its own, which gets the same parsed files.
     load_file = functools.cache(loaders.JSONFileLoader().load_file)
-    loaders.JSONFileLoader.load_file = staticmethod(load_file)  # type: ignore[method-assign]  # a patch
+    loaders.JSONFileLoader.load_file = staticmethod(load_file)  # type: ignore[method-assign]  # botocore has no hook
     for service in ("dynamodb", "s3", "sqs"):  # not with boto3's own session: functions would get its credentials
         boto3.Session(region_name="us-east-1").client(service)
     gc.freeze()  # a collection in a function would copy all memory that it shares with this process
