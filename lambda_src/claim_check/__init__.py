@@ -3,6 +3,12 @@
 Publish with `Producer`, write a handler against `Message` and `Transaction`, or use `PayloadStore` without a pipeline.
 To follow a message through a consumer, start at `handlers`, and then read `consume`.
 
+The pattern is in `messages`, `payloads`, `publish`, `inbox`, `consume`, `handler`, and `dynamodb`. They build on
+`serialization`, `sharing`, `aws`, `access`, `telemetry`, `private_apis`, and `spec`.
+
+The optional features are `outbox`, `rows`, `drops`, `ingest`, `foreign`, `uploads`, `webhooks`, `worker`, `states`,
+`reconciliation`, `dead_letters`, `sql`, and `testing`.
+
 Each exported name is imported on first use. Errors that aren't exported here are in `claim_check.errors`.
 """
 

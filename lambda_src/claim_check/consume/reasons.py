@@ -19,9 +19,9 @@ from claim_check.handler.commit import (
     TransactionConflict,
 )
 from claim_check.inbox.rows import STATUS_CODES, storable_text
-from claim_check.messages.models import IncompleteModel
-from claim_check.messages.refusals import WrongContent
 from claim_check.metrics import METRIC_DIMENSION, Metric
+from claim_check.serialization.models import IncompleteModel
+from claim_check.serialization.refusals import WrongContent
 from claim_check.spec.object_keys import is_name
 from claim_check.telemetry.frames import frames_of, is_raised_by_library, last_line, own_line, type_name
 from claim_check.telemetry.message_log import Reason

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from claim_check.handler.unit_of_work import SAME_ITEM
-from claim_check.messages.values import shown_name
+from claim_check.serialization.values import shown_name
 lazy from claim_check.dynamodb.writes import TableWrite
 
 _INDEX_KEY_TYPE: Final = "an index key has the wrong type. Fix: pass the type that the index declares"

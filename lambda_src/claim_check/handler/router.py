@@ -13,7 +13,7 @@ from claim_check.handler.middleware import Middleware, checked, inside
 from claim_check.handler.parameters import PayloadFit
 from claim_check.handler.signatures import FITTED, HANDLE
 from claim_check.messages.event import id_text
-from claim_check.messages.models import Model, event_type_of
+from claim_check.serialization.models import Model, event_type_of
 from claim_check.spec.object_keys import is_name
 from claim_check.telemetry.own_code import ROUTES
 

@@ -20,8 +20,8 @@ from typing import Any, Final, NoReturn, Protocol
 from claim_check.errors import CommitFailed, InvalidSetting, PermanentError
 from claim_check.handler.commit import LostRace
 from claim_check.handler.outages import Outages, is_interruption
-from claim_check.messages.refusals import running_units
 from claim_check.runtime import Deadline
+from claim_check.serialization.refusals import running_units
 lazy from claim_check.handler.loads.progress import Progress
 lazy from claim_check.handler.message import Message
 lazy from claim_check.sharing.turns import Turn

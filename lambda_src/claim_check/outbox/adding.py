@@ -23,12 +23,12 @@ from typing import Final, NoReturn
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, Unavailable
 from claim_check.handler.unit_of_work import UnitOfWork, refuse
 from claim_check.messages.event import Event
-from claim_check.messages.models import IncompleteModel
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.outbox.rows import BulkStagingStore, OutboxRow, StagingStore, staged_before, stored_under
 from claim_check.payloads.objects import UploadUnconfirmed
 from claim_check.publish.preparation import Prepared
 from claim_check.publish.producer import Producer
+from claim_check.serialization.models import IncompleteModel
 from claim_check.telemetry import Telemetry
 
 _PARTLY_STAGED: Final = (

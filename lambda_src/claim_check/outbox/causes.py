@@ -21,7 +21,7 @@ from uuid import UUID, uuid5
 from claim_check.errors import InvalidEvent
 from claim_check.handler.unit_of_work import UnitOfWork, current_unit, refuse
 from claim_check.messages.event import Event, Id, id_text
-from claim_check.messages.models import IncompleteModel, is_model
+from claim_check.serialization.models import IncompleteModel, is_model
 from claim_check.spec import object_keys, tables
 lazy from claim_check.handler.message import Message
 

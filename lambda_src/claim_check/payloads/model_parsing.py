@@ -14,12 +14,12 @@ from pydantic import TypeAdapter, ValidationError
 from pydantic_core import SchemaValidator, core_schema
 
 from claim_check.errors import InvalidPayload, InvalidSetting, PayloadTooLarge
-from claim_check.messages.model_schemas import Schema
 from claim_check.payloads import parsing
-from claim_check.payloads.lost_values import LostValues, require_derived, require_exact_integers
-from claim_check.payloads.model_checks import require_validation
-from claim_check.payloads.model_unions import ModelUnion
-from claim_check.payloads.nested import NOT_FOR_PARSING, attributes_of, fields_in, leaves_of, schemas_in
+from claim_check.serialization.lost_values import LostValues, require_derived, require_exact_integers
+from claim_check.serialization.model_checks import require_validation
+from claim_check.serialization.model_schemas import Schema
+from claim_check.serialization.model_unions import ModelUnion
+from claim_check.serialization.nested import NOT_FOR_PARSING, attributes_of, fields_in, leaves_of, schemas_in
 from claim_check.spec.limits import MIB
 lazy from claim_check.payloads.payload import Payload
 

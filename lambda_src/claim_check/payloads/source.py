@@ -17,10 +17,10 @@ from typing import IO, Final, Literal, NoReturn
 
 from claim_check.messages.event import Content
 from claim_check.messages.file_versions import has_other_writer
-from claim_check.messages.refusals import WrongContent, refuse_event
 from claim_check.payloads.handover import borrowed, explaining_errors
 from claim_check.payloads.sections import CHUNK_BYTES, Part, Section, check_size, section_of
 from claim_check.payloads.watched_files import WatchedFile
+from claim_check.serialization.refusals import WrongContent, refuse_event
 from claim_check.spec.limits import SQS_MAX_MESSAGE_BYTES
 
 type Readable = Content | Section | WatchedFile

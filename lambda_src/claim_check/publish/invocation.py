@@ -19,12 +19,12 @@ from typing import Any, Final
 
 from claim_check.errors import EventTooLarge, InvalidEvent
 from claim_check.messages.event import ID_FIELDS, Event, shown
-from claim_check.messages.json_encoding import encode_json
 from claim_check.messages.json_fields import parse_time
 from claim_check.messages.payload_kinds import Claim
 from claim_check.payloads.source import is_json_type
 from claim_check.payloads.text import declared_decoding
 from claim_check.publish.sender import Published
+from claim_check.serialization.json_encoding import encode_json
 from claim_check.spec.limits import KIB, LAMBDA_MAX_REQUEST_BYTES
 
 FIELDS_BYTES: Final = 64 * KIB

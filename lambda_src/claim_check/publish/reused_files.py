@@ -6,7 +6,7 @@ Each event notes what its file holds when it's created. `claim_check.messages.fi
 from collections.abc import Iterable
 
 from claim_check.messages.event import Event, note_file, seen_file
-from claim_check.messages.refusals import WrongContent, refuse_event
+from claim_check.serialization.refusals import WrongContent, refuse_event
 
 
 def file_has_changed(event: Event) -> bool:

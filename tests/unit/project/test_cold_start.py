@@ -32,6 +32,7 @@ count = lambda kind: sum(issubclass(type(one), kind) for one in gc.get_objects()
 packages = [name for name, module in sys.modules.items() if name.count('.') == 1 and getattr(module, '__path__', [])]
 print(json.dumps([sorted(tried), packages, count(botocore.session.Session), count(botocore.client.BaseClient)]))
 """
+SHARED = {"aws", "messages", "payloads", "private_apis", "serialization", "spec", "telemetry"}
 OF_CONSUMER = {"consume", "dynamodb", "handler", "inbox", "sharing"}
 
 
@@ -54,7 +55,7 @@ def test_a_cold_start_makes_one_session_and_imports_only_the_core(variable, func
     assert HEAVY.intersection(tried) == set()
     assert sessions == 1
     loaded = {name.partition(".")[2] for name in packages if name.startswith("claim_check.")}
-    assert loaded == {"aws", "messages", "payloads", "private_apis", "spec", "telemetry", *own_packages}
+    assert loaded == SHARED | own_packages
 
 
 def test_importing_the_limits_module_does_not_load_the_rest_of_the_library() -> None:

@@ -52,10 +52,10 @@ for file in sorted(root.rglob("*.py")):
         print("sql.*" if name.startswith("sql.") and name != "sql.transaction" else name)
 """
 OF_OPTIONAL_PACKAGES = {
-    "payloads.lost_values",
     "payloads.model_parsing",
     "private_apis.psycopg_statements",
     "rows.pydantic_models",
+    "serialization.lost_values",
     "sql.*",
     "telemetry.tracing",
     "testing.sql_outbox",

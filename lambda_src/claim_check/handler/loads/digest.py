@@ -15,7 +15,7 @@ from pathlib import PurePath
 from typing import Any, Final, NamedTuple
 
 from claim_check.errors import InvalidSetting
-from claim_check.messages.values import UnsupportedValue, simplified
+from claim_check.serialization.values import UnsupportedValue, simplified
 
 _PRINTED_TYPES: Final = (Decimal, Fraction, complex, timedelta, PurePath)
 _PRINTED_MODULES: Final = ("ipaddress", "pandas", "pydantic", "pydantic_core")

@@ -1,4 +1,4 @@
-"""Generated models obey the rules in `claim_check.messages.models`: each arrives as it was sent, or is rejected.
+"""Generated models obey the rules in `claim_check.serialization`: each arrives as it was sent, or is rejected.
 
 The generator notes whether it has used anything that can go wrong. A model without that must never be rejected.
 """

@@ -15,8 +15,8 @@ from pydantic import AfterValidator, BaseModel, Field, PlainSerializer, Serializ
 from pydantic.alias_generators import to_camel
 
 from claim_check import Event, InvalidEvent
-from claim_check.messages import round_trips
-from claim_check.messages.plain_models import is_plain
+from claim_check.serialization import round_trips
+from claim_check.serialization.plain_models import is_plain
 from tests.support.effort import effort
 
 

@@ -5,12 +5,12 @@ from contextlib import suppress
 from functools import lru_cache
 
 from claim_check.errors import InvalidEvent
-from claim_check.messages.json_encoding import encode_json
-from claim_check.messages.models import event_type_of
-from claim_check.messages.plain_models import is_plain
-from claim_check.messages.refusals import WrongContent
-from claim_check.messages.values import shown_path
-lazy from claim_check.messages.model_changes import Change, changes_between
+from claim_check.serialization.json_encoding import encode_json
+from claim_check.serialization.models import event_type_of
+from claim_check.serialization.plain_models import is_plain
+from claim_check.serialization.refusals import WrongContent
+from claim_check.serialization.values import shown_path
+lazy from claim_check.serialization.model_changes import Change, changes_between
 
 
 def require_round_trip(model: object, payload: bytes) -> None:

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from claim_check.messages.model_schemas import Schema, choices_of, definitions_in
-from claim_check.payloads.nested import ModelField, fields_in, fields_of, parts_of, value_at
+from claim_check.serialization.model_schemas import Schema, choices_of, definitions_in
+from claim_check.serialization.nested import ModelField, fields_in, fields_of, parts_of, value_at
 
 _CLASSES: Final = frozenset({"model", "dataclass"})
 

@@ -1,24 +1,4 @@
-"""Recognizes an application's models, whose class names the type of an event.
-
-Four rules hold for models, and any new case belongs under one of them:
-
-1. Writing drops nothing: no subclass's field (`model_subclasses`), and no unloaded column (`unloaded_rows`).
-2. If its class names the event, a model reads back with the same classes and the same given values. What pydantic never
-   validated may be tidied once (`round_trips`).
-3. ``event_type=`` skips that read-back, and is the only way to.
-4. A receiver refuses a mistake in its classes when it loads (`model_checks`). It gets no new check on each message, so
-   waiting messages are safe.
-
-These are the exceptions:
-
-- A flag or a code that a plain dataclass converts, as from ``"Y"`` in ``__post_init__``.
-- A value whose JSON fits two members of a union, such as a ``date`` in ``str | date``.
-- A value that JSON lacks, such as ``inf``, a `Decimal`, a time, or a model, in an untyped field or dict.
-- An excluded field, a subclass without new fields, and one in a generic class whose handler names only its base.
-- Whatever the model's own serializers or ``model_dump`` add, round, or leave out, or its ``==`` ignores.
-
-A model that can't read its own JSON is still sent, because its handler may read another class.
-"""
+"""Recognizes an application's models, whose class names the type of an event."""
 
 from dataclasses import is_dataclass
 from functools import lru_cache

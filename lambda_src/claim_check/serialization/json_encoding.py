@@ -12,8 +12,8 @@ from itertools import chain
 from typing import Final
 
 from claim_check.errors import InvalidEvent
-from claim_check.messages.refusals import WrongContent
-from claim_check.messages.values import (
+from claim_check.serialization.refusals import WrongContent
+from claim_check.serialization.values import (
     ModelMistake,
     UnsupportedValue,
     check_unicode,

@@ -10,7 +10,7 @@ from dataclasses import fields, is_dataclass
 from functools import lru_cache
 from typing import Any, Final
 
-from claim_check.messages.model_schemas import (
+from claim_check.serialization.model_schemas import (
     SCALARS,
     TYPES_WITH_FIELDS,
     Schema,

@@ -12,9 +12,9 @@ from functools import lru_cache
 from typing import Any, Final, Literal
 from uuid import UUID
 
-from claim_check.messages.model_sets import path_to_set
-from claim_check.messages.model_subclasses import dropped_field
-from claim_check.messages.unloaded_rows import unloaded_column
+from claim_check.serialization.model_sets import path_to_set
+from claim_check.serialization.model_subclasses import dropped_field
+from claim_check.serialization.unloaded_rows import unloaded_column
 
 _TOP_NAME: Final = re.compile(r"[\w :#()%/-]{1,64}")
 _NESTED_NAME: Final = re.compile(r"[A-Za-z_][\w-]{0,63}", re.ASCII)

@@ -3,9 +3,9 @@
 from typing import Final
 
 from claim_check.errors import InvalidSetting
-from claim_check.messages.model_schemas import Schema
-from claim_check.payloads.model_unions import ModelUnion
-from claim_check.payloads.nested import fields_in, schemas_in
+from claim_check.serialization.model_schemas import Schema
+from claim_check.serialization.model_unions import ModelUnion
+from claim_check.serialization.nested import fields_in, schemas_in
 
 _TABLE: Final = (
     "{model} is a SQLModel class with table=True, which skips validation. Fix: declare its fields in a base class "

@@ -15,9 +15,9 @@ from typing import Any, Final, NamedTuple
 from pydantic_core import PydanticSerializationError, to_jsonable_python
 
 from claim_check.errors import InvalidEvent, InvalidPayload
-from claim_check.messages.json_encoding import encode_json
-from claim_check.messages.model_schemas import SCALARS, Schema
-from claim_check.payloads.nested import (
+from claim_check.serialization.json_encoding import encode_json
+from claim_check.serialization.model_schemas import SCALARS, Schema
+from claim_check.serialization.nested import (
     ModelField,
     attributes_of,
     comparable,

@@ -13,7 +13,7 @@ from functools import lru_cache
 from itertools import chain
 from typing import Any, Final
 
-from claim_check.messages.model_schemas import (
+from claim_check.serialization.model_schemas import (
     TYPES_WITH_FIELDS,
     Schema,
     Steps,
@@ -23,7 +23,7 @@ from claim_check.messages.model_schemas import (
     has_own_serializer,
     inner_schemas,
 )
-from claim_check.messages.models import has_own_dump
+from claim_check.serialization.models import has_own_dump
 
 _SCALAR_TYPES: Final = frozenset(
     {"none", "bool", "int", "float", "decimal", "str", "bytes", "literal", "enum", "uuid", "url", "multi-host-url"}

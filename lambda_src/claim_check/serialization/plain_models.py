@@ -7,9 +7,9 @@ only make reading fail, and a model that can't read its own JSON is sent anyway.
 from functools import lru_cache
 from typing import Any, Final
 
-from claim_check.messages.model_schemas import Schema, inner_schemas
-from claim_check.messages.model_subclasses import instances_in
-from claim_check.messages.models import has_own_dump
+from claim_check.serialization.model_schemas import Schema, inner_schemas
+from claim_check.serialization.model_subclasses import instances_in
+from claim_check.serialization.models import has_own_dump
 
 _SAFE_TYPES: Final = frozenset(
     {"none", "bool", "int", "float", "decimal", "str", "literal", "enum", "uuid", "date", "time", "datetime"}

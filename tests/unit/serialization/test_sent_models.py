@@ -20,7 +20,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, PlainSer
 
 from claim_check import Event, InvalidEvent, Table, TransactionLimit
 from claim_check.consume.reasons import reason_of
-from claim_check.messages.refusals import running_units
+from claim_check.serialization.refusals import running_units
 from claim_check.testing import InMemoryOutbox, run
 
 

@@ -1,6 +1,6 @@
 """Reads the core schemas that pydantic writes its models by, without importing pydantic.
 
-Parsing follows other parts of a schema. For those, see `claim_check.payloads.nested`.
+Parsing follows other parts of a schema. For those, see `nested`.
 """
 
 from collections.abc import Mapping

@@ -3,7 +3,7 @@
 import sys
 from typing import Any
 
-from claim_check.messages.model_subclasses import instances_in
+from claim_check.serialization.model_subclasses import instances_in
 
 
 def unloaded_column(model: Any) -> tuple[str, str] | None:

@@ -9,9 +9,9 @@ from decimal import Decimal
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
-from claim_check.messages.json_encoding import encode_json
-from claim_check.messages.model_schemas import Steps
-from claim_check.messages.models import has_own_dump
+from claim_check.serialization.json_encoding import encode_json
+from claim_check.serialization.model_schemas import Steps
+from claim_check.serialization.models import has_own_dump
 
 
 @dataclass

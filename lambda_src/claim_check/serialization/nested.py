@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from claim_check.messages.model_schemas import SCALARS, Schema
+from claim_check.serialization.model_schemas import SCALARS, Schema
 
 NOT_FOR_PARSING: Final = frozenset(
     {
