@@ -11,6 +11,7 @@ from typing import Any, Final
 from aws_cdk import Annotations, App, Stack
 from aws_cdk.assertions import Template
 
+from claim_check.spec.limits import DEFAULT_PAYLOAD_DAYS
 from claim_check_cdk import ClaimCheckPipeline, PipelineDashboard
 from tests.support.metric_sources import body_of, unmask
 
@@ -27,7 +28,7 @@ SAMPLES: Final = {
     "ApproximateAgeOfOldestMessage": (1, 410),
     "in the dead-letter queue": (0, 37),
     "HandlerFailed": (0, 48),
-    "PayloadRetentionLeftDays": (39, 39),
+    "PayloadRetentionLeftDays": (DEFAULT_PAYLOAD_DAYS, DEFAULT_PAYLOAD_DAYS),
 }
 """Sample values before a handler starts failing and 20 minutes later, by label or metric. All others are zero."""
 

@@ -27,9 +27,8 @@ from claim_check.dynamodb.inbox import STEADY_SECONDS
 from claim_check.payloads import PayloadStore
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
-from claim_check.spec.limits import DAY_SECONDS
+from claim_check.spec.limits import DAY_SECONDS, DEFAULT_PAYLOAD_DAYS
 from claim_check.testing import InMemoryObjects
-from claim_check_ops.plan import RETENTION_DAYS
 from claim_check_ops.plan.costs import dynamodb_cost
 
 if TYPE_CHECKING:
@@ -52,7 +51,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
     """
     counted = child.run(f"{__name__}:count", environment=stand.environment())
     units = {name: usage[0] for name, usage in counted.items()}
-    usd = {name: dynamodb_cost(usage[0], usage[1], RETENTION_DAYS) * 1e6 for name, usage in counted.items()}
+    usd = {name: dynamodb_cost(usage[0], usage[1], DEFAULT_PAYLOAD_DAYS) * 1e6 for name, usage in counted.items()}
     for case, name in (("1 kB", "1 kB inline"), ("not kept", "1 kB inline, keep_messages=False")):
         how = f"{_WORKLOAD}, under steady load: {units[case]:g} : {units['Powertools']:g} write units for each"
         ratio = round(units[case] / units["Powertools"], 2)
@@ -97,7 +96,7 @@ def ours(size: int, *, keep_messages: bool = True) -> tuple[float, float]:
         queue_url=pipeline.queue_url,
         dlq_url=pipeline.dlq_url,
         inbox_table=pipeline.inbox,
-        inbox_ttl_seconds=RETENTION_DAYS * DAY_SECONDS,
+        inbox_ttl_seconds=DEFAULT_PAYLOAD_DAYS * DAY_SECONDS,
         handler="",
         keep_messages=keep_messages,
     )

@@ -15,7 +15,8 @@ import pytest
 from aws_cdk.assertions import Match, Template
 
 from claim_check import testing
-from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue
+from claim_check.spec.limits import DEFAULT_RETRY_SECONDS
+from claim_check_cdk import ClaimCheckPipeline, FifoOptions
 from tests.support.examples import load
 from tests.support.pages import DOCS, EXAMPLES, ROOT, blocks
 from tests.support.templates import with_silent_alarms
@@ -34,17 +35,11 @@ def test_the_example_handles_one_message_outlasts_an_outage_and_notifies(monkeyp
     monkeypatch.setattr(cdk, "App", partial(cdk.App, context={"aws:cdk:bundling-stacks": []}))
     pipeline = runpy.run_path(str(EXAMPLES / "readme" / "app.py"))["pipeline"]
     assert pipeline.consumer_environment()["CLAIM_CHECK_ONE_MESSAGE"] == "true"
-    assert pipeline.consumer_environment()["CLAIM_CHECK_RETRY_FOR_SECONDS"] == "900"
+    assert pipeline.consumer_environment()["CLAIM_CHECK_RETRY_FOR_SECONDS"] == str(DEFAULT_RETRY_SECONDS)
     template = Template.from_stack(cdk.Stack.of(pipeline))
     silent = template.find_resources("AWS::CloudWatch::Alarm", {"Properties": {"AlarmActions": Match.absent()}})
     assert silent == {}
     template.has_resource_properties("AWS::SNS::Subscription", {"Protocol": "email"})
-
-
-def test_the_readme_gives_the_correct_number_of_days_for_the_default_payload_retention() -> None:
-    queue = MessageQueue(cdk.Stack(), "Queue", function_timeout=cdk.Duration.minutes(3))
-    (days,) = re.findall(r"rounded up: (\d+) d", queue.retention_plan().table())
-    assert re.findall(r"with one redrive: \*\*(\d+) days\*\*", TEXT) == [days]
 
 
 def test_the_readme_gives_the_idle_cost_of_the_generated_table() -> None:

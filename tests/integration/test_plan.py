@@ -30,7 +30,7 @@ from claim_check.outbox.relay import Relay
 from claim_check.outbox.sweep import Sweep
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, Destination, ProducerSettings, RelaySettings, memory_for_payloads
-from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
+from claim_check.spec.limits import DAY_SECONDS, DEFAULT_MEMORY_MIB, GIB, KIB, MIB
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan.costs import costs
@@ -99,7 +99,7 @@ class Run:
             inbox_ttl_seconds=work.retention_days * DAY_SECONDS,
             handler="",
             visibility_seconds=VISIBILITY_SECONDS,
-            memory_budget_bytes=memory_for_payloads(assumed.MEMORY_MIB),
+            memory_budget_bytes=memory_for_payloads(DEFAULT_MEMORY_MIB),
             keep_messages=work.keep_messages,
             one_message=False,
         )
@@ -162,7 +162,7 @@ def message_bytes(record):
 )
 def test_estimate_is_within_ten_percent_of_measured_usage(work, clients, monkeypatch, capsys):
     monkeypatch.setattr("claim_check.consume.watcher.QUICK_SECONDS", 0)  # or the calls would depend on the time
-    monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", str(assumed.MEMORY_MIB))  # a worker would read in ranges
+    monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", str(DEFAULT_MEMORY_MIB))  # a worker would read in ranges
     run = Run(clients, work)
     if work.rate >= assumed.STEADY_RATE:
         run.become_steady()

@@ -10,6 +10,7 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from claim_check.aws.session import Clients, shared
+from claim_check.spec.limits import DEFAULT_RETRY_SECONDS
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.shell.aws import event_source_mappings, listed
 from tests.support.cli import run_cli
@@ -17,7 +18,7 @@ from tests.support.cloudformation import DeployedStack, deploy_assembly
 
 MAX_ATTEMPTS: Final = "CLAIM_CHECK_MAX_ATTEMPTS"
 ATTEMPTS: Final = "3"
-_DEFAULT_RETRY: Final = ("CLAIM_CHECK_RETRY_FOR_SECONDS", "900")
+_DEFAULT_RETRY: Final = ("CLAIM_CHECK_RETRY_FOR_SECONDS", str(DEFAULT_RETRY_SECONDS))
 
 
 def deploy(aws: EmbeddedAws, assembly: Path, *, stacks: Sequence[str] | None = None) -> dict[str, DeployedStack]:

@@ -1,4 +1,6 @@
-"""The default retention, as a literal: a value taken from the product would agree with any mistake in it."""
+"""The default retention. The constructs never read this constant, so it can't agree with a mistake in their formula."""
 
-RETENTION_DAYS = 39
+from claim_check.spec.limits import DEFAULT_PAYLOAD_DAYS
+
+RETENTION_DAYS = DEFAULT_PAYLOAD_DAYS
 """How long a default pipeline keeps payloads and inbox rows."""

@@ -1,16 +1,13 @@
 """Moves large payloads to Glacier Instant Retrieval once only a redrive or a rerun can still read them."""
 
-from typing import Any, Final
+from typing import Any
 
+from claim_check.spec.limits import COLD_ABOVE_BYTES, LEAST_COLD_DAYS
 from claim_check_cdk.base.durations import DAY
 from claim_check_cdk.base.records import FinalStep, record
 from claim_check_cdk.base.shared import shared_facts
 from claim_check_cdk.base.templates import Resource
 from claim_check_cdk.base.tokens import at_synth
-
-# S3 charges for each move, and for at least 90 days in that class, so anything less would lose money.
-COLD_ABOVE_BYTES: Final = 2 * 1024**2
-LEAST_COLD_DAYS: Final = 32
 
 
 def use_cold_storage(keeper: Any) -> None:

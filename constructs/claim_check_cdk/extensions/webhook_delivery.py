@@ -238,9 +238,10 @@ def _check_delays(mistakes: Mistakes, delays: Sequence[int]) -> None:
     if not 0 < longest <= _MAX_DELAYS:
         limit = (
             f"must have at least one delay and total at most {format_seconds(_MAX_DELAYS)}, where each delay counts as "
-            "at least 30 min"
+            f"at least {format_seconds(WEBHOOK_RETRY_AFTER_SECONDS)}"
         )
-        fix = "leave it out to use the default of 51 attempts in 38 minutes"
+        default = f"{len(WEBHOOK_DELAYS) + 1} attempts in {sum(WEBHOOK_DELAYS) // 60} minutes"
+        fix = f"leave it out to use the default of {default}"
         mistakes.add("retry_delays", f"{len(delays)} delays, up to {format_seconds(longest)} in total", limit, fix)
 
 

@@ -9,6 +9,7 @@ from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_s3 as s3
 
 from claim_check.settings import InlineMode
+from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, KIB
 from claim_check.spec.wire_format import Compression
 from claim_check_cdk.base.arguments import Default
 from claim_check_cdk.base.tokens import known_bytes
@@ -122,7 +123,8 @@ def check_props(
         mistakes.add("isolate_tenants", isolate_tenants, limit, fix)
     if (inline_limit := known_bytes(props.get("inline_limit")) or 0) > queue.max_message_bytes:
         limit = f"must be at most the queue's MaximumMessageSize, {queue.max_message_bytes} bytes"
-        mistakes.add("inline_limit", f"{inline_limit} bytes", limit, "leave it out to use the default of 64 KiB")
+        fix = f"leave it out to use the default of {DEFAULT_INLINE_LIMIT_BYTES // KIB} KiB"
+        mistakes.add("inline_limit", f"{inline_limit} bytes", limit, fix)
     if props["fair_queues"] and queue.queue.fifo:
         mistakes.add("fair_queues", props["fair_queues"], "is for standard queues only", "leave it out")
     for argument in ("alarm_topic", "max_age"):

@@ -37,8 +37,9 @@ for name, options in PAYLOADS.items():
     print(f"{name:<22}{parts}{''.join(f'{month:>14,.0f}' for month in months)}")
 
 LISTED = AWS["usd"]["S3 PUT or LIST"] * 1000  # a million payloads
+DEFAULT_DAYS = planned(1000, {"payload": MEGABYTE})["retentionDays"]
 READ = AWS["usd"]["DynamoDB read"] * 1e6
 print(f"\n{'1 MB, and a Reconciler':<22}{'S3 storage':>13}{'reconciler':>12}")
-for name, days in (("by default", 39), ("keep_completed: 7 days", 8)):
+for name, days in (("by default", DEFAULT_DAYS), ("keep_completed: 7 days", 8)):
     storage = planned(1000, {"payload": MEGABYTE, "retention_days": days})["usdPerMillionMessages"]["S3 storage"]
     print(f"{name:<22}{storage:>13.2f}{days * LISTED + (days - 3) * READ:>12.2f}")  # rows are read after 3 days

@@ -120,6 +120,18 @@ DEFAULT_TIMEOUT_SECONDS: Final = 3 * 60
 DEFAULT_RETENTION_SECONDS: Final = 4 * DAY_SECONDS
 """How long a standard queue keeps a message by default. A pipeline's FIFO queue keeps it for as long as SQS allows."""
 
+DEFAULT_PAYLOAD_DAYS: Final = 39
+"""What the constructs' `RetentionPlan` comes to for a default pipeline's payloads and inbox rows. It sets nothing."""
+
+COLD_ABOVE_BYTES: Final = 2 * MIB
+"""Only larger payloads move to Glacier Instant Retrieval, because S3 charges for each move."""
+
+LEAST_COLD_DAYS: Final = 32
+"""They move only if this many days remain until they expire, because S3 charges for at least 90 days in that class."""
+
+DEFAULT_MAX_CONCURRENCY: Final = 10
+"""The default limit on a consumer's concurrent invocations."""
+
 LOAD_SECONDS: Final = 2 * 3600
 """How long ``tx.load`` must be able to keep resuming a load before its message reaches ``maxReceiveCount``."""
 

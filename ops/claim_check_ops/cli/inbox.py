@@ -345,9 +345,9 @@ def rerun(
     One message is sent first, as a test. On a FIFO queue, each message joins the end of its message group. To continue
     after an interruption, run the same command again. Unless you pass both --id and --tenant, the whole inbox is read.
 
-    By default, an event whose payload is in S3 can be rerun for 21 days after it was published. The payload is kept for
-    39 days, but the resent message may need 18 of them: 4 in the queue and 14 in the dead-letter queue. An event with
-    an inline payload can be rerun for all 39 days.
+    By default, an event whose payload is in S3 can be rerun for 21 days after it was published. The payload must
+    outlast the resent message, which could wait in the queue and then in the dead-letter queue. An event with an inline
+    payload can be rerun until its inbox row expires.
 
     An event whose message isn't stored in the inbox is listed with the reason. For example, the pipeline may have
     keep_messages=False. The inbox also doesn't keep a completed message that is larger than 2 KiB, or that was accepted

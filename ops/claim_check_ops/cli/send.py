@@ -102,7 +102,9 @@ def send(
     wait: Annotated[
         bool, typer.Option("--wait", help="Wait until each file is completed or dead-lettered, and print the outcome.")
     ] = False,
-    timeout: Annotated[float | None, age_option("Total time limit for --wait, such as 15m. Default: 5m.")] = None,
+    timeout: Annotated[
+        float | None, age_option(f"Total time limit for --wait, such as 15m. Default: {WAIT_SECONDS // 60}m.")
+    ] = None,
     consumer: Annotated[
         str | None,
         typer.Option(

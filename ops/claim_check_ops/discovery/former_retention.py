@@ -10,13 +10,13 @@ from typing import Final
 from claim_check.aws.session import shared
 from claim_check.errors import ReadRefused
 from claim_check.settings import ConsumerSettings
-from claim_check.spec.limits import DAY_SECONDS
+from claim_check.spec.limits import DAY_SECONDS, DEFAULT_PAYLOAD_DAYS
 from claim_check_ops.shell.aws import get_queue
 
 SHORTEST_PLAN_SECONDS: Final = 3 * DAY_SECONDS
 """The lower bound of a retention: the default ``before_send`` and ``triage``, plus one day for rounding up."""
 
-DEFAULT_PLAN_SECONDS: Final = 39 * DAY_SECONDS
+DEFAULT_PLAN_SECONDS: Final = DEFAULT_PAYLOAD_DAYS * DAY_SECONDS
 
 
 def former_retention(queued_seconds: float) -> float:

@@ -8,7 +8,12 @@ import json
 from pathlib import Path
 from typing import Any, Final
 
-from claim_check.spec.limits import DEFAULT_MEMORY_MIB, MIB
+from claim_check.spec.limits import (
+    DAY_SECONDS,
+    DEFAULT_MEMORY_MIB,
+    DEFAULT_RETENTION_SECONDS,
+    SQS_MAX_RETENTION_SECONDS,
+)
 
 # --- AWS ------------------------------------------------------------------------------------------------------------
 
@@ -39,24 +44,16 @@ MAX_BATCHING_SECONDS: Final = 300
 
 # --- Defaults of a pipeline -----------------------------------------------------------------------------------------
 
-MAX_CONCURRENCY: Final = 10
-"""A pipeline's default limit on concurrent invocations."""
-
 MOST_CONCURRENCY: Final = 1000
 """The highest allowed ``max_concurrency``. Going higher requires provisioned pollers."""
-
-MEMORY_MIB: Final = DEFAULT_MEMORY_MIB
 
 ALARM_METRICS: Final = 20
 """The number of metrics that a pipeline's alarms watch."""
 
-RETENTION_DAYS: Final = 39
-"""The default retention of payloads and inbox rows."""
-
 TOPIC_RETENTION_DAYS: Final = 113
 """The default retention if SNS delivers the messages. It's longer, because SNS retries for weeks."""
 
-FIFO_EXTRA_QUEUE_DAYS: Final = 10
+FIFO_EXTRA_QUEUE_DAYS: Final = (SQS_MAX_RETENTION_SECONDS - DEFAULT_RETENTION_SECONDS) // DAY_SECONDS
 """How much longer a FIFO queue keeps its messages by default than a standard queue."""
 
 PASSES: Final = 2
@@ -68,21 +65,15 @@ SHORT_RETENTION_DAYS: Final = 7
 SHORT_TOPIC_RETENTION_DAYS: Final = 44
 """The equivalent of `SHORT_RETENTION_DAYS` if SNS delivers the messages."""
 
-COLD_ABOVE_BYTES: Final = 2 * MIB
-"""Only larger payloads move to Glacier Instant Retrieval."""
-
 COLD_AFTER_DAYS: Final = 6
-"""The age at which they move by default."""
+"""The age at which large payloads move to Glacier Instant Retrieval by default."""
 
 TOPIC_COLD_AFTER_DAYS: Final = 43
 """The equivalent of `COLD_AFTER_DAYS` if SNS delivers the messages."""
 
-LEAST_COLD_DAYS: Final = 32
-"""They move only if at least this many days remain until they expire."""
-
 # --- What the library does ------------------------------------------------------------------------------------------
 
-_CPU_SHARE: Final = MEMORY_MIB / 1769
+_CPU_SHARE: Final = DEFAULT_MEMORY_MIB / 1769
 """The fraction of a vCPU that the function gets. Lambda allocates one full vCPU at 1,769 MiB."""
 
 CPU_SECONDS: Final = 0.004 / _CPU_SHARE

@@ -4,7 +4,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, SQS_MAX_BATCH_ENTRIES
+from claim_check.spec.limits import (
+    DAY_SECONDS,
+    DEFAULT_MAX_CONCURRENCY,
+    DEFAULT_MEMORY_MIB,
+    GIB,
+    KIB,
+    SQS_MAX_BATCH_ENTRIES,
+)
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, MONTH_SECONDS
@@ -17,7 +24,7 @@ _LEAST_SHARE: Final = 0.01
 def costs(work: Workload) -> dict[str, float]:
     """Return the steady-state cost per message in USD, by service, without free tiers or discounts."""
     usd = AWS["usd"]
-    gb_seconds = work.invocation_seconds(work.batch) * assumed.MEMORY_MIB / KIB
+    gb_seconds = work.invocation_seconds(work.batch) * DEFAULT_MEMORY_MIB / KIB
     invocations = work.consumers / work.batch
     batch_log_bytes = assumed.PLATFORM_LOG_BYTES + assumed.INVOCATION_LOG_BYTES + work.in_s3 * assumed.CLAIM_LOG_BYTES
     log_bytes = assumed.PUBLISH_LOG_BYTES + invocations * batch_log_bytes
@@ -134,7 +141,7 @@ def _batch_changes(work: Workload) -> Iterator[tuple[str, str, Workload]]:
     largest = replace(work, batch_size=SQS_MAX_BATCH_ENTRIES)
     yield "set batch_size=10", "handler is thread-safe", largest
     filled = replace(largest if work.batch_size == 1 else work, full_batches=True)
-    waiting = assumed.MAX_CONCURRENCY * filled.batch_size / work.rate  # each invocation gathers its own batch
+    waiting = DEFAULT_MAX_CONCURRENCY * filled.batch_size / work.rate  # each invocation gathers its own batch
     if work.groups or waiting > assumed.MAX_BATCHING_SECONDS:
         return
     wait = f"{max(1, waiting):.0f} s"

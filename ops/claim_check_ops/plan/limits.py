@@ -6,16 +6,15 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Final
 
-from claim_check.spec.limits import DAY_SECONDS, DEFAULT_RETENTION_SECONDS
+from claim_check.spec.limits import DAY_SECONDS, DEFAULT_MAX_CONCURRENCY, DEFAULT_RETENTION_SECONDS, SQS_MAX_IN_FLIGHT
 from claim_check.spec.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
-from claim_check_ops.plan.assumptions import AWS, INDEX_WRITES, MAX_CONCURRENCY, MOST_CONCURRENCY
+from claim_check_ops.plan.assumptions import AWS, INDEX_WRITES, MOST_CONCURRENCY
 from claim_check_ops.shell.text import format_duration
 lazy from claim_check_ops.plan.workload import Workload
 
 _INDEX_WRITE_UNITS: Final[int] = OPEN_SHARDS * AWS["quotas"]["DynamoDB writes to a partition"]
 _TABLE_WRITE_UNITS: Final = 40_000
-_IN_FLIGHT_MESSAGES: Final = 120_000
 _FIFO_LOOKAHEAD_MESSAGES: Final = 120_000
 _PIPELINES_IN_STACK: Final = 22
 _PIPELINES_WITH_DASHBOARD_STACK: Final = 12
@@ -52,8 +51,8 @@ def concurrency_setting(invocations: int) -> str:
 def _candidates(work: Workload) -> Iterator[Limit]:
     quotas = AWS["quotas"]
     function = work.batch_size / work.invocation_seconds(work.batch_size)
-    setting = concurrency_setting(max(math.ceil(work.rate / function), 2 * MAX_CONCURRENCY))
-    yield Limit(name="pipeline concurrency", rate=MAX_CONCURRENCY * function, fix=setting)
+    setting = concurrency_setting(max(math.ceil(work.rate / function), 2 * DEFAULT_MAX_CONCURRENCY))
+    yield Limit(name="pipeline concurrency", rate=DEFAULT_MAX_CONCURRENCY * function, fix=setting)
     yield Limit(
         name="account's Lambda quota",
         rate=quotas["concurrent Lambda executions"] * function / work.consumers,
@@ -107,9 +106,9 @@ def _dynamodb(work: Workload) -> Iterator[str]:
 
 
 def _sqs(work: Workload) -> Iterator[str]:
-    if (in_flight := work.rate * work.invocation_seconds(work.batch)) > _IN_FLIGHT_MESSAGES:
+    if (in_flight := work.rate * work.invocation_seconds(work.batch)) > SQS_MAX_IN_FLIGHT:
         yield (
-            f"About {_rounded(in_flight)} messages would be in flight, and a queue allows {_IN_FLIGHT_MESSAGES:,}. "
+            f"About {_rounded(in_flight)} messages would be in flight, and a queue allows {SQS_MAX_IN_FLIGHT:,}. "
             "Fix: split the traffic across pipelines."
         )
     if work.groups and work.groups > 1:
@@ -126,7 +125,7 @@ def _fifo_backlog(work: Workload) -> Iterator[str]:
         return
     # At twice the rate, a backlog drains as fast as it grew. A group never uses more than one invocation.
     needed = min(math.ceil(2 * work.rate * work.seconds), work.groups)
-    if needed > MAX_CONCURRENCY:
+    if needed > DEFAULT_MAX_CONCURRENCY:
         yield (
             "In a backlog, SQS fills a FIFO batch from one group, so each invocation handles one message at a time. "
             f"Catching up takes {needed:,} concurrent invocations, which replaces the figures for max_concurrency "

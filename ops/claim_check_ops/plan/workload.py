@@ -2,7 +2,15 @@
 
 from dataclasses import dataclass
 
-from claim_check.spec.limits import DAY_SECONDS, DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_RESERVE_BYTES
+from claim_check.spec.limits import (
+    COLD_ABOVE_BYTES,
+    DAY_SECONDS,
+    DEFAULT_INLINE_LIMIT_BYTES,
+    DEFAULT_MAX_CONCURRENCY,
+    DEFAULT_PAYLOAD_DAYS,
+    DEFAULT_RESERVE_BYTES,
+    LEAST_COLD_DAYS,
+)
 from claim_check_ops.plan import assumptions as assumed
 
 
@@ -51,7 +59,7 @@ class Workload:
 
     @property
     def default_retention_days(self) -> int:
-        days = assumed.RETENTION_DAYS if self.consumers == 1 else assumed.TOPIC_RETENTION_DAYS
+        days = DEFAULT_PAYLOAD_DAYS if self.consumers == 1 else assumed.TOPIC_RETENTION_DAYS
         return days + assumed.PASSES * self.fifo_days + self.outbox_days
 
     @property
@@ -59,8 +67,8 @@ class Workload:
         """The age at which payloads move to Glacier Instant Retrieval, or None if they stay in S3 Standard."""
         usual = assumed.COLD_AFTER_DAYS if self.consumers == 1 else assumed.TOPIC_COLD_AFTER_DAYS
         day = usual + self.fifo_days + self.outbox_days
-        is_large = self.in_s3 and self.object_bytes > assumed.COLD_ABOVE_BYTES
-        return day if self.cold_storage and is_large and self.retention_days - day >= assumed.LEAST_COLD_DAYS else None
+        is_large = self.in_s3 and self.object_bytes > COLD_ABOVE_BYTES
+        return day if self.cold_storage and is_large and self.retention_days - day >= LEAST_COLD_DAYS else None
 
     @property
     def in_s3(self) -> float:
@@ -83,7 +91,7 @@ class Workload:
     def batch(self) -> float:
         """The average batch size, from the messages that arrive while all invocations are busy, or Lambda waits."""
         seconds = assumed.MAX_BATCHING_SECONDS if self.full_batches else self.invocation_seconds(1)
-        return min(self.batch_size, max(1, self.rate * seconds / assumed.MAX_CONCURRENCY))
+        return min(self.batch_size, max(1, self.rate * seconds / DEFAULT_MAX_CONCURRENCY))
 
     @property
     def download_seconds(self) -> float:

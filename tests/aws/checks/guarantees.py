@@ -5,7 +5,12 @@ import time
 from collections import defaultdict
 from dataclasses import replace
 
-from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES, MIB
+from claim_check.spec.limits import (
+    DEFAULT_INLINE_LIMIT_BYTES,
+    DEFAULT_MULTIPART_THRESHOLD_BYTES,
+    DEFAULT_PAYLOAD_DAYS,
+    MIB,
+)
 from claim_check.spec.object_keys import PAYLOAD_PREFIX, tenant_prefix
 from claim_check_ops.operations.dlq.announcement import Stopped
 from claim_check_ops.operations.dlq.pace import Limit
@@ -157,7 +162,7 @@ def a_previewed_redrive_accounts_for_each_message(app):
 @needs_aws  # the emulator's CloudFormation ignores lifecycle rules
 def the_lifecycle_rule_keeps_payloads_for_39_days(app):
     rules = client("s3").get_bucket_lifecycle_configuration(Bucket=app.consumer("OneMessage").bucket)["Rules"]
-    expect("days", [rule["Expiration"]["Days"] for rule in rules if _expires_payloads(rule)], [39])
+    expect("days", [rule["Expiration"]["Days"] for rule in rules if _expires_payloads(rule)], [DEFAULT_PAYLOAD_DAYS])
     moves = [(rule["Filter"], rule["Transitions"]) for rule in rules if "Transitions" in rule]
     large = {"And": {"Prefix": PAYLOAD_PREFIX, "ObjectSizeGreaterThan": 2 * MIB}}
     expect("transitions", moves, [(large, [{"Days": 6, "StorageClass": "GLACIER_IR"}])])

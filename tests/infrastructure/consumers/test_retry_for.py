@@ -14,6 +14,7 @@ from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Annotations, Match, Template
 from aws_cdk.aws_lambda_event_sources import SqsEventSource
 
+from claim_check.spec.limits import DEFAULT_RETRY_SECONDS
 from claim_check.testing.world import queue_limits
 from claim_check_cdk import (
     ClaimCheckPipeline,
@@ -121,8 +122,8 @@ def test_an_outage_of_ten_minutes_dead_letters_nothing(kind: str, fraction: floa
 
 @pytest.mark.parametrize("fifo", [False, True])
 @pytest.mark.parametrize("kind", KINDS)
-def test_by_default_an_outage_of_15_minutes_dead_letters_nothing(kind: str, *, fifo: bool) -> None:
-    assert effects_after_outage(deployed(None, fifo=fifo), kind, 900, SHORTEST) == [1, 1, 1]
+def test_by_default_an_outage_as_long_as_retry_for_dead_letters_nothing(kind: str, *, fifo: bool) -> None:
+    assert effects_after_outage(deployed(None, fifo=fifo), kind, DEFAULT_RETRY_SECONDS, SHORTEST) == [1, 1, 1]
 
 
 def test_a_ten_minute_outage_dead_letters_every_message_when_the_retry_period_is_zero() -> None:
@@ -175,7 +176,7 @@ def test_s3_ingest_recovers_from_an_outage_that_lasts_the_whole_retry_period(min
 @pytest.mark.parametrize("timeout", [180, 900, 1800])
 def test_the_default_needs_no_more_of_a_standard_queue_than_no_retry_period(minutes: int | None, timeout: int) -> None:
     made = deployed(minutes, timeout=timeout)
-    assert made.settings()["retry_for_seconds"] == (900 if minutes is None else 0)
+    assert made.settings()["retry_for_seconds"] == (DEFAULT_RETRY_SECONDS if minutes is None else 0)
     assert (made.queue["RedrivePolicy"]["maxReceiveCount"], made.queue["MessageRetentionPeriod"]) == (57, 4 * DAY)
 
 
@@ -317,7 +318,7 @@ def test_a_retention_that_is_too_short_for_the_default_is_rejected() -> None:
     stack = make_stack(bare=True)
     pipeline(stack, retention=Duration.minutes(20))
     (error,) = errors_of(stack, "retry-retention")
-    assert "retry_for = 15 min" in error
+    assert f"retry_for = {DEFAULT_RETRY_SECONDS // 60} min" in error
     assert "Duration.seconds(0) turns off" in error
     made = pipeline(make_stack(bare=True), retention=Duration.minutes(20), retry_for=Duration.seconds(0))
     assert made.queue.retention_plan().source == 1200
@@ -426,7 +427,7 @@ def test_setting_a_retry_period_causes_a_warning_when_a_worker_or_an_imported_qu
 
 def test_the_retries_example_sets_retry_for(tmp_path: Path) -> None:
     template = template_of(EXAMPLES / "retries" / "app.py", tmp_path)
-    assert '"CLAIM_CHECK_RETRY_FOR_SECONDS": "900"' in json.dumps(template)
+    assert f'"CLAIM_CHECK_RETRY_FOR_SECONDS": "{DEFAULT_RETRY_SECONDS}"' in json.dumps(template)
 
 
 def test_retry_for_is_included_in_the_environment_variables_for_a_worker() -> None:
@@ -448,13 +449,13 @@ def test_the_example_stacks_retry_longer_in_production(environment: str, seconds
 
 
 @pytest.mark.parametrize("fifo", [False, True])
-@pytest.mark.parametrize("minutes", [None, 30])
-def test_the_test_kit_has_the_limits_of_a_default_pipelines_queue(minutes: int | None, *, fifo: bool) -> None:
+@pytest.mark.parametrize("minutes, in_test", [(None, 0), (None, DEFAULT_RETRY_SECONDS), (40, 2400)])
+def test_the_test_kit_has_the_limits_of_a_pipelines_queue(minutes: int | None, in_test: int, *, fifo: bool) -> None:
     stack = make_stack(bare=True)
     pipeline(stack, fifo=FIFO if fifo else None, retry_for=minutes and Duration.minutes(minutes))
     queues = Template.from_stack(stack).find_resources("AWS::SQS::Queue").values()
     (queue,) = (one["Properties"] for one in queues if "RedrivePolicy" in one["Properties"])
-    limits = queue_limits(fifo=fifo, retry_for_seconds=60 * (minutes or 0))
+    limits = queue_limits(fifo=fifo, retry_for_seconds=in_test)
     assert limits == (queue["MessageRetentionPeriod"], queue["RedrivePolicy"]["maxReceiveCount"])
 
 
@@ -478,13 +479,13 @@ def test_a_low_max_attempts_is_rejected_without_retry_for(build: Any, attempts: 
     "arguments",
     [
         {"max_attempts": 5},
-        {"max_attempts": 1, "retry_for": Duration.minutes(15)},
+        {"max_attempts": 1, "retry_for": Duration.seconds(DEFAULT_RETRY_SECONDS)},
         {"max_attempts": 1, "fifo": FifoOptions(on_poison="block")},
     ],
 )
 def test_other_attempt_limits_keep_their_time_for_retries(arguments: dict[str, Any]) -> None:
     variables = without_function(make_stack(bare=True), **arguments).consumer_environment()
-    assert variables["CLAIM_CHECK_RETRY_FOR_SECONDS"] == "900"
+    assert variables["CLAIM_CHECK_RETRY_FOR_SECONDS"] == str(DEFAULT_RETRY_SECONDS)
 
 
 def test_the_advised_retry_for_of_zero_gives_a_single_attempt() -> None:

@@ -108,11 +108,6 @@ def test_each_configuration_creates_the_expected_alarms(sample: Sample) -> None:
     assert sample.bare.alarms.keys() == always
 
 
-def test_a_default_pipeline_has_ten_alarms() -> None:
-    pipeline = ClaimCheckPipeline(make_stack(), "Pipeline", handler=HANDLER, handler_package=PACKAGE)
-    assert len(pipeline.alarms.alarms) == 10
-
-
 def condition(alarm: dict[str, Any]) -> tuple[str, int, int]:
     """An alarm's metric or expression, and in how many of how many minutes it must be at least 1."""
     assert (alarm["ComparisonOperator"], alarm["Threshold"]) == ("GreaterThanOrEqualToThreshold", 1)

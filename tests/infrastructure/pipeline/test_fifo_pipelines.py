@@ -7,6 +7,7 @@ import pytest
 from aws_cdk.assertions import Template
 
 from claim_check.spec.backoff import receives_for_retries
+from claim_check.spec.limits import DEFAULT_RETRY_SECONDS
 from claim_check_cdk import (
     AccessLogBucket,
     ClaimCheckPipeline,
@@ -121,7 +122,7 @@ def test_the_consumer_environment_includes_the_visibility_timeout(sample: Sample
 
 def test_max_receive_count_grows_with_max_attempts(sample: Sample) -> None:
     policy = sample.properties(sample.dead_letter.queue.queue)["RedrivePolicy"]
-    assert policy["maxReceiveCount"] == receives_for_retries(900, max_attempts=8, fifo=True) == 190
+    assert policy["maxReceiveCount"] == receives_for_retries(DEFAULT_RETRY_SECONDS, max_attempts=8, fifo=True) == 190
 
 
 def test_max_attempts_too_high_for_a_supplied_fifo_queue_is_rejected() -> None:

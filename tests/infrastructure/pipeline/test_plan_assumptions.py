@@ -7,8 +7,8 @@ from aws_cdk import Duration
 from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Template
 
+from claim_check.spec.limits import COLD_ABOVE_BYTES
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, Outbox, RetentionTerms
-from claim_check_cdk.buckets.cold_storage import LEAST_COLD_DAYS
 from claim_check_ops.plan import assumptions as assumed
 from docs import generate_costs
 from tests.support.cli import run_cli
@@ -59,4 +59,4 @@ def test_the_assumed_expiry_and_move_to_cold_storage_match_the_lifecycle_rules(c
     planned = json.loads(run_cli("plan", "--json", *options).stdout)
     assert planned["retentionDays"] == pipeline.bucket.retention_plan().days
     assert planned["coldAfterDays"] == rule["Transitions"][0]["TransitionInDays"]
-    assert (int(rule["ObjectSizeGreaterThan"]), LEAST_COLD_DAYS) == (assumed.COLD_ABOVE_BYTES, assumed.LEAST_COLD_DAYS)
+    assert int(rule["ObjectSizeGreaterThan"]) == COLD_ABOVE_BYTES

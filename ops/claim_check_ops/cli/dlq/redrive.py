@@ -9,7 +9,12 @@ lazy from rich.table import Table
 
 from claim_check_ops.cli.dlq.options import DlqUrl, Filters, Queue, QueueOptions
 from claim_check_ops.cli.targets import ConsumerOrIngestTarget, with_option_groups
-from claim_check_ops.operations.defaults import DEFAULT_RATE
+from claim_check_ops.operations.defaults import (
+    DEFAULT_CANARY_MINUTES,
+    DEFAULT_MAX_FAILURES,
+    DEFAULT_RATE,
+    DEFAULT_SETTLE_SECONDS,
+)
 from claim_check_ops.shell import terminal
 from claim_check_ops.shell.options import BytesPerSecond, DryRun, Rate, age_option
 from claim_check_ops.shell.terminal import AsJson
@@ -40,11 +45,15 @@ def redrive(
         bool, typer.Option("--canary/--no-canary", help="Redrive one message first, and wait until it completes.")
     ] = True,
     # `parse_duration` parses the defaults, too.
-    canary_timeout: Annotated[float, age_option("How long the first message may take.")] = cast("float", "2m"),
+    canary_timeout: Annotated[float, age_option("How long the first message may take.")] = cast(
+        "float", f"{DEFAULT_CANARY_MINUTES}m"
+    ),
     check_role: Annotated[bool, typer.Option(help="Ask IAM whether the consumer's role may read the payloads.")] = True,
-    max_failures: Annotated[int, typer.Option(min=0, help="Stop when more messages than this fail again.")] = 5,
+    max_failures: Annotated[
+        int, typer.Option(min=0, help="Stop when more messages than this fail again.")
+    ] = DEFAULT_MAX_FAILURES,
     settle: Annotated[float, age_option("How long to wait for the outcome of the last messages.")] = cast(
-        "float", "30s"
+        "float", f"{DEFAULT_SETTLE_SECONDS}s"
     ),
     target: ConsumerOrIngestTarget,
     queue: Queue,

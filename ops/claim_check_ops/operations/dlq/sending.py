@@ -22,6 +22,7 @@ from claim_check.publish.sending import send_all
 from claim_check.runtime import Retry
 from claim_check.spec.tables import dead_letter_key, is_database_url
 from claim_check.spec.wire_format import ATTRIBUTE_REDRIVE
+from claim_check_ops.operations.defaults import DEFAULT_CANARY_MINUTES, DEFAULT_MAX_FAILURES, DEFAULT_SETTLE_SECONDS
 from claim_check_ops.operations.dlq.announcement import Stopped
 from claim_check_ops.operations.dlq.inbox_copies import save_skipped_message
 from claim_check_ops.operations.dlq.order import Gaps, how_to_keep_order
@@ -41,7 +42,6 @@ from claim_check_ops.shell.text import counted
 WINDOW: Final = 100
 """The number of messages to read and plan in one batch."""
 
-_SETTLE_SECONDS: Final = 30.0
 _CHECK_SECONDS: Final = 2.0
 SEND_RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 
@@ -73,8 +73,8 @@ class RedriveOptions:
     limit: Limit
     max_messages: int | None = None
     expected_ids: frozenset[str] = frozenset()
-    canary_seconds: float | None = 120.0
-    max_failures: int = 5
+    canary_seconds: float | None = DEFAULT_CANARY_MINUTES * 60.0
+    max_failures: int = DEFAULT_MAX_FAILURES
     settle_seconds: float | None = None
     if_canary_is_slow: str = "wait until this event is completed before you continue. Each run tests one event first"
     must_match: bool = True
@@ -111,7 +111,7 @@ class Redrive:
         now = dlq.runtime.now() if began_at is None else began_at
         self._accounts = Accounts(dlq, self._report, options.selection, now=now)
         self._gaps: Gaps | None = Gaps(dlq, options.selection, now=now)
-        self._settle_seconds = _SETTLE_SECONDS if options.settle_seconds is None else options.settle_seconds
+        self._settle_seconds = DEFAULT_SETTLE_SECONDS if options.settle_seconds is None else options.settle_seconds
         self._canary_due = options.canary_seconds is not None
         self._checked_at = dlq.runtime.monotonic()
         self._first_sent_at: float | None = None

@@ -6,9 +6,6 @@ from typing import Any
 
 import pytest
 
-from claim_check_cdk.consumers import queue_consumer
-from claim_check_cdk.functions import sizing
-from claim_check_ops.plan import assumptions
 from tests.support.cli import run_cli
 from tests.support.retention import RETENTION_DAYS
 
@@ -153,11 +150,6 @@ def test_invalid_option_prints_one_error_and_exits_with_2(options: str) -> None:
     result = run_cli("plan", *options.split())
     assert result.exit_code == 2
     assert result.output.count("Error") == 1
-
-
-def test_assumed_defaults_match_the_constructs() -> None:
-    assert queue_consumer._MAX_CONCURRENCY == assumptions.MAX_CONCURRENCY
-    assert sizing.COMFORTABLE_MEMORY_MIB == assumptions.MEMORY_MIB
 
 
 def test_a_compression_ratio_close_to_one_does_not_change_the_cost_estimate():
