@@ -10,7 +10,6 @@ from claim_check_cdk import AccessLogBucket, AlarmTopic, ClaimCheckPipeline, Dom
 
 HERE = Path(__file__).parent
 
-# Logging to an AccessLogBucket needs the second flag, which a new project's cdk.json already sets.
 app = cdk.App(context={"@aws-cdk/aws-s3:serverAccessLogsUseBucketPolicy": True})
 stack = cdk.Stack(app, "Files")
 alarm_topic = AlarmTopic(stack, "AlarmTopic", emails=["oncall@example.com"]).topic
@@ -25,6 +24,7 @@ pipeline = ClaimCheckPipeline(
 # These packages are all public, so it does no harm that uv ignores any index that is configured for pip.
 cdk.Annotations.of(pipeline).acknowledge_warning("claim-check:package-index")
 
+# This needs the CDK's flag @aws-cdk/aws-s3:serverAccessLogsUseBucketPolicy, which a new project has.
 logs = AccessLogBucket(stack, "ResultLogs").bucket
 results = s3.Bucket(stack, "Results", enforce_ssl=True, server_access_logs_bucket=logs)
 put = iam.PolicyStatement(actions=["s3:PutObject"], resources=[results.arn_for_objects("*")])
