@@ -1,10 +1,9 @@
 """The handler in the guide to retries, while the carrier is down or busy."""
 
-from http.client import HTTPMessage
 from unittest.mock import Mock
-from urllib.error import HTTPError
 
 import pytest
+from urllib3 import HTTPResponse
 
 from claim_check.testing import run
 from tests.support.examples import load
@@ -15,23 +14,20 @@ ORDER = {"order": "A-1"}
 @pytest.fixture
 def shipping():
     example = load("retries/shipping/handler.py")
-    example.send = Mock()
-    example.time = Mock()
+    example.carrier = Mock()
     return example
 
 
-def http_error(status):
-    headers = HTTPMessage()
-    headers["Retry-After"] = "60"
-    return HTTPError("https://carrier.example/shipments", status, "", headers, None)
+def response(status):
+    return HTTPResponse(status=status, headers={"Retry-After": "60"})
 
 
 def keys_sent(shipping):
-    return [call.args[0].get_header("Idempotency-key") for call in shipping.send.call_args_list]
+    return [call.kwargs["headers"]["Idempotency-Key"] for call in shipping.carrier.request.call_args_list]
 
 
 def test_every_attempt_sends_the_same_idempotency_key(shipping):
-    shipping.send.side_effect = ConnectionError
+    shipping.carrier.request.side_effect = ConnectionError
     run(shipping.handle, ORDER)
     first, *others = keys_sent(shipping)
     assert first
@@ -39,23 +35,21 @@ def test_every_attempt_sends_the_same_idempotency_key(shipping):
 
 
 def test_the_key_is_not_the_token_that_another_stacks_pipeline_can_get_too(shipping):
-    shipping.handle(Mock(effect_token="Pipeline#acme#1"))
+    shipping.book(Mock(effect_token="Pipeline#acme#1"))
     (key,) = keys_sent(shipping)
     assert "Pipeline#acme#1" not in key
 
 
 @pytest.mark.parametrize("status, attempts", [(422, 1), (401, 5), (503, 5)])
 def test_only_an_invalid_order_is_dead_lettered_at_once(shipping, status, attempts):
-    with http_error(status) as error:
-        shipping.send.side_effect = error
-        result = run(shipping.handle, ORDER)
+    shipping.carrier.request.return_value = response(status)
+    result = run(shipping.handle, ORDER)
     assert (result.attempts, result.dead_lettered) == (attempts, "HandlerFailed")
 
 
 def test_a_throttled_order_needs_retry_for(shipping):
     for seconds, dead_lettered in [(7200, None), (0, "HandlerFailed")]:
-        with http_error(429) as error:
-            shipping.send.side_effect = [error] * 9 + [Mock()]
-            result = run(shipping.handle_slowly, ORDER, retry_for_seconds=seconds)
+        shipping.carrier.request.side_effect = [response(429)] * 9 + [response(201)]
+        result = run(shipping.handle, ORDER, retry_for_seconds=seconds)
         assert result.dead_lettered == dead_lettered
     assert result.error.seconds == 60
