@@ -62,6 +62,7 @@ PAYMENT_ROWS: Final = 1000
 
 _BUCKET: Final = SETTINGS["CLAIM_CHECK_BUCKET"]
 _ORDERS: Final = Table("orders", "id")
+_TABLES: Final = {"ORDERS_TABLE": _ORDERS.name, "FILES_TABLE": "files"}
 _COPY: Final = "COPY sale (tenant, id, sold_on, price, quantity, note) FROM STDIN"
 _TOPIC: Final = Topic(Section.ROWS, "`tx.load` vs. a plain loop", "Plain loop")
 _METHOD: Final = (
@@ -123,7 +124,7 @@ def _orders(stand: Stand, rows: int) -> Path:
 def _run(stand: Stand, function: str, path: Path, *, has_latency: bool = True, **arguments: Any) -> Any:
     """Call one of this module's functions in a child process, with the S3 stand-in serving ``path``."""
     with stand.stand_ins(path, has_latency=has_latency) as variables:
-        environment = variables | SETTINGS | {"CLAIM_CHECK_VISIBILITY_SECONDS": str(VISIBILITY_SECONDS)}
+        environment = variables | SETTINGS | _TABLES | {"CLAIM_CHECK_VISIBILITY_SECONDS": str(VISIBILITY_SECONDS)}
         return child.run(f"{__name__}:{function}", environment=environment, path=str(path), **arguments)
 
 
@@ -152,7 +153,7 @@ def dynamodb_seconds(path: str) -> list[float]:
             writes += [{"Update": total}, {"Put": progress}]
             dynamodb.transact_write_items(TransactItems=writes)
 
-    consumer = _consumer(sales.example("test_load_orders.py")["handle"])
+    consumer = _consumer(sales.example("order_files/handler.py")["handle"])
     return _best_in_turn(partial(_deliver, consumer, path, sha256), plain)
 
 
@@ -210,7 +211,7 @@ def peak_of_a_load(path: str) -> int:
         for order in orders[::ROWS_PER_WRITE]:
             tx.put(_ORDERS, order)
 
-    model = sales.example("test_load_orders.py")["Order"]
+    model = sales.example("order_files/handler.py")["Order"]
     _deliver(_consumer(lambda message, tx: tx.load(message.rows(model), put_some)), path, _sha256(path))
     return peak_bytes()
 

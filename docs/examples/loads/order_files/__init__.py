@@ -1,0 +1,1 @@
+"""The handler that the guide to large loads shows."""
