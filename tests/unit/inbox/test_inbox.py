@@ -168,6 +168,14 @@ def test_a_duplicate_is_acknowledged_after_one_inbox_call_and_commits_nothing(wo
     assert world.telemetry.counts[Metric.PROCESSED] == 1
 
 
+def test_a_repeat_with_another_domain_ref_is_a_duplicate(world: Fakes) -> None:
+    sent = world.send()
+    world.deliver()
+    world.send(replace(sent.envelope, domain_ref={"orderId": "corrected"}))
+    assert world.deliver() == []
+    assert (world.effects(sent), world.telemetry.counts[Metric.DUPLICATE]) == (1, 1)
+
+
 STATES: list[tuple[InboxState, float]] = [
     ("IN_PROGRESS", 30.0),
     ("IN_PROGRESS", -1.0),
