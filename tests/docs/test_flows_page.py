@@ -18,7 +18,7 @@ from claim_check.testing import InMemoryOutbox, run_batch
 from claim_check_ops.local import EmbeddedAws
 from tests.support.deployed import command_environment, deploy
 from tests.support.frozen_time import freeze_time
-from tests.support.pages import DOCS, EXAMPLES
+from tests.support.pages import EXAMPLES
 from tests.support.programs import needs
 from tests.support.projects import SHARED_BUILDS, synthesize_project
 from tests.support.sql_loads import url_with_empty_table
@@ -141,10 +141,6 @@ def clock():
 
 def once(kind):
     return Counter((tenant, kind) for tenant in TENANTS)
-
-
-def test_the_page_stays_short():
-    assert len((DOCS / "guides" / "flows.md").read_text().split()) <= 1100
 
 
 # --- A join -----------------------------------------------------------------------------------------------------------

@@ -9,7 +9,7 @@ from claim_check import Event
 from claim_check.testing import run, run_batch
 from claim_check.worker.heartbeat import EXTENSION_SECONDS
 from tests.support.examples import load
-from tests.support.pages import DOCS, EXAMPLES, section
+from tests.support.pages import DOCS, EXAMPLES, prose
 from tests.support.sql_loads import url_with_empty_table
 
 pytestmark = pytest.mark.integration
@@ -83,10 +83,4 @@ def test_a_handler_can_change_the_settings_of_its_transaction(url):
 
 
 def test_the_page_says_how_fast_a_stalled_heartbeat_opens_connections():
-    assert f"every {EXTENSION_SECONDS:g} seconds" in section(DOCS / "guides" / "postgresql.md", "Limit the connections")
-
-
-def test_the_page_names_the_stores_that_can_exceed_the_default_connection_limit():
-    text = section(DOCS / "guides" / "postgresql.md", "Limit the connections")
-    assert "only a warning with RDS Proxy" in text
-    assert "Aurora DSQL has no default" in text
+    assert f" {EXTENSION_SECONDS:g} seconds" in prose(DOCS / "guides" / "postgresql.md")

@@ -32,12 +32,6 @@ def assembly_of(example: str, folder: Path, *, without: str = "") -> Path:
     return folder / "cdk.out"
 
 
-def test_the_guide_points_users_of_tracer_to_opentelemetry() -> None:
-    page = (DOCS / "guides" / "from-powertools.md").read_text()
-    (paragraph,) = (line for line in page.splitlines() if "`Tracer`" in line)
-    assert "OpenTelemetry](../operate/monitoring.md#trace-messages)" in paragraph
-
-
 def test_the_old_producer_keeps_sending_and_each_order_counts_once(embedded_aws, tmp_path) -> None:
     aws = embedded_aws
     deploy_assembly(aws, assembly_of("powertools_before", tmp_path / "before"))

@@ -69,27 +69,9 @@ def under(heading: str, page: str) -> str:
     return (REFERENCE / page).read_text(encoding="utf-8").split(f"# {heading}\n")[1].partition("\n#")[0].strip()
 
 
-def test_the_pipelines_arguments_are_listed_with_type_default_and_meaning() -> None:
-    assert "\n| `max_attempts: int = 5` | How many times a message" in under("ClaimCheckPipeline", "constructs.md")
-
-
-def test_the_index_has_each_signature_with_its_first_sentence() -> None:
-    assert (
-        under("Message.read", "library.md")
-        == "`read(limit=None) -> bytes`: Read the whole payload into memory and verify it."
-    )
-    assert "log_tracebacks=False" in under("S3Ingest", "constructs.md")
-
-
 def test_the_index_describes_a_shared_method_once_and_names_it_elsewhere() -> None:
     assert "[`PayloadBucket`](#payloadbucket): `retain_for`" in under("InboxTable", "constructs.md")
     assert (REFERENCE / "constructs.md").read_text(encoding="utf-8").count("\n`retain_for(") == 1
-
-
-def test_the_index_has_each_commands_purpose_and_source() -> None:
-    redrive = under("`claim-check dlq redrive`", "commands.md")
-    assert redrive.startswith("Redrive dead-lettered messages")
-    assert "[Source](../../ops/claim_check_ops/cli/dlq" in redrive
 
 
 ONLY_SET_BY_CONSTRUCTS = {

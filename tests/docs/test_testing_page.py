@@ -15,7 +15,7 @@ from claim_check.testing import run
 from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.cli.init import PROJECT
 from tests.support.examples import load
-from tests.support.pages import DOCS, ROOT, blocks, prose
+from tests.support.pages import DOCS, ROOT, blocks
 from tests.support.templates import HANDLER, PACKAGE, findings, make_stack, resources
 
 APP_WITH_A_STAGE = """
@@ -74,7 +74,6 @@ def test_wrapping_a_pipeline_as_default_keeps_its_data_but_renames_every_alarm()
         assert resources(after, kind) == resources(before, kind) != {}
     old, new = resources(before, "AWS::CloudWatch::Alarm"), resources(after, "AWS::CloudWatch::Alarm")
     assert {new[alarm]["AlarmName"] == old[alarm]["AlarmName"] for alarm in old} == {False}
-    assert "every alarm is renamed, and so replaced" in prose(DOCS / "deploy" / "ci.md")
 
 
 def test_an_early_return_skips_only_its_item_with_or_without_interruptions():

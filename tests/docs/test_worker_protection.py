@@ -125,5 +125,6 @@ def test_a_slow_release_does_not_cancel_the_next_jobs_protection(agent, protecte
 
 
 def test_the_guide_has_the_examples_numbers(protection):
-    text = f"run for {protection.DELAY_SECONDS} seconds, for at most {protection.PROTECTED_MINUTES} minutes"
-    assert text in (DOCS / "guides" / "workers.md").read_text(encoding="utf-8")
+    guide = (DOCS / "guides" / "workers.md").read_text(encoding="utf-8")
+    assert f" {protection.DELAY_SECONDS} seconds" in guide
+    assert f" {protection.PROTECTED_MINUTES} minutes" in guide

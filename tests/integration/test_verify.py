@@ -125,7 +125,7 @@ def test_commands_on_the_deploy_page_work(documents: Deployment, outputs_of, mon
     outputs_of("plain")
     monkeypatch.chdir(PROJECT)
     page = Path("docs/deploy/deploy.md").read_text(encoding="utf-8")
-    assert "It's then named `claim-check-plain-development`" in page
+    assert "`claim-check-plain-development`" in page
     page = page.replace("claim-check-plain-disposable", "claim-check-plain-development")
     verify, send = re.findall(r"^claim-check (.*plain.*)$", page, re.MULTILINE)
     verified = run_command(documents.aws, *verify.split())

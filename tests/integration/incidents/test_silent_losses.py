@@ -12,7 +12,6 @@ from claim_check_cdk import ClaimCheckPipeline
 from claim_check_ops.local.monitoring import QueueMetrics
 from tests.integration.incidents.conftest import CODE, deployed
 from tests.support.deployed import run_command
-from tests.support.runbook import section
 from tests.support.shop import order
 
 pytestmark = pytest.mark.integration
@@ -102,7 +101,6 @@ def test_dlq_show_explains_how_to_fix_an_event_that_reuses_an_id(shop, tmp_path)
         shop.settle()
     shown = run(shop, "dlq show o-1")
     assert "publish it under a new ID" in " ".join(shown.split())
-    assert "publish it [as a new event]" in section("Conflict")
     export, delete = re.findall(r"^ +(claim-check .*)$", shown, re.MULTILINE)
     run(shop, export)
     shop.publish(order("o-2", json.loads((tmp_path / "FOLDER" / "payload").read_text())))

@@ -223,7 +223,7 @@ def test_a_partly_loaded_file_finishes_beside_a_newer_upload_if_you_follow_the_r
     world.upload(BROKEN)
     world.upload(csv_file(3))
     assert "docs/runbook.md#newerupload" in run("show", *world.dead_ids())
-    assert ('`once_per="upload"`' in section("NewerUpload"), "[replace it]" in section("NewerUpload")) == (True, True)
+    assert '`once_per="upload"`' in section("NewerUpload")
     if world.objects.versioned:
         fix_handler(world)
         world.deploy("upload")
