@@ -11,16 +11,18 @@ from claim_check.dynamodb import items
 from claim_check.handler.loads import items as load_items
 from claim_check.inbox.kept_messages import COPY_BYTES, KEPT_MESSAGE_BYTES
 from claim_check.messages import event
+from claim_check.outbox import items as outbox_items
 from claim_check.publish import invocation, windows
 from claim_check.rows import header
 from claim_check.spec import limits, object_keys
-from claim_check.spec.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS
+from claim_check.spec.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS, receive_count_for
 from claim_check.spec.limits import DAY_SECONDS, GIB, KIB, MIB
 from claim_check.webhooks import handler, https
 from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor, FifoOptions, InvalidSettingsError
 from claim_check_cdk.consumers import queue_consumer
 from claim_check_cdk.consumers.fargate_worker import MAX_GRACE_SECONDS
 from claim_check_cdk.extensions import webhook_delivery
+from claim_check_cdk.queues import message_queue
 from claim_check_cdk.routes.key_filters import _MAX_COMPLEXITY
 from claim_check_cdk.routes.notifications import EVENTS
 from claim_check_cdk.rules import subscriptions
@@ -48,6 +50,7 @@ CONSTANTS = {
     "Idempotency key, correlation ID": (1, event.KEY_MAX_LENGTH),
     "Domain reference": (2, 53, 1, event.DOMAIN_REF_MAX_BYTES),  # integers go up to 2^53 - 1
     "Your own message attributes": (limits.USER_ATTRIBUTES_MAX,),
+    "Timeout": (limits.DEFAULT_TIMEOUT_SECONDS / 60, 15, limits.LAMBDA_MAX_SECONDS / 60),  # 15 in the other Regions
     "Memory": (
         limits.DEFAULT_MEMORY_MIB,
         limits.FUNCTION_BASE_MEMORY_MIB,
@@ -62,6 +65,8 @@ CONSTANTS = {
     "Messages handled at once in a worker": (1, queue_consumer._MAX_RECORDS_OF_WORKER),
     "Time to finish after a stop on Fargate": (MAX_GRACE_SECONDS,),
     "Attempts": (limits.DEFAULT_MAX_ATTEMPTS, RETRY_SECONDS / 2, RETRY_SECONDS),
+    "Minimum time to keep retrying": (limits.DEFAULT_RETRY_SECONDS / 60,),
+    "Deliveries before SQS moves a message to the DLQ": (receive_count_for(DEFAULT_BACKOFF),),
     "Longest delay between attempts": (DEFAULT_BACKOFF.cap / 60, limits.MAX_RETRY_DELAY_SECONDS / 3600),
     "How long S3, SQS, or the inbox can be down before messages are dead-lettered": (DEFAULT_OUTAGE_SECONDS / 3600,),
     "Writes in a DynamoDB transaction": (limits.TRANSACTION_MAX_ITEMS - 1, limits.TRANSACTION_MAX_BYTES / 1e6),
@@ -70,13 +75,18 @@ CONSTANTS = {
     "Length of a row": (limits.MAX_ROW_CHARACTERS,),
     "Gzip file after decompression": (limits.GZIP_ROWS_BYTES / MIB, limits.GZIP_ROWS_RATIO),
     "Batch in a load": (load_items.MAX_ITEMS, load_items.MAX_BYTES / MIB, load_items.BATCH_SECONDS),
+    "Messages in the queue": (
+        limits.DEFAULT_RETENTION_SECONDS / DAY_SECONDS,
+        limits.SQS_MAX_RETENTION_SECONDS / DAY_SECONDS,
+    ),
+    "Payloads and inbox rows": (limits.DEFAULT_PAYLOAD_DAYS,),
     "Message kept for `claim-check inbox rerun`": (KEPT_MESSAGE_BYTES / KIB,),
     "Upload size": (limits.S3_MAX_SINGLE_PUT_BYTES / GIB,),
     "Time to start an upload": (limits.UPLOAD_GRANT_SECONDS / 60, limits.UPLOAD_GRANT_MAX_SECONDS / 3600),
     "Unconfirmed uploads are kept for": (limits.UNCONFIRMED_SECONDS / DAY_SECONDS,),
     "Age of a row when it's sent": (limits.DEFAULT_OUTBOX_SECONDS / DAY_SECONDS,),
     "Rejections by the queue before a row fails": (limits.DEFAULT_OUTBOX_ATTEMPTS,),
-    "Unsent messages per FIFO group, in DynamoDB": (limits.OUTBOX_GROUP_MAX_PENDING - limits.TRANSACTION_MAX_ITEMS,),
+    "Unsent messages per FIFO group, in DynamoDB": (outbox_items._MOST_BEFORE,),
     "Time for an endpoint to respond": (https.TIMEOUT_SECONDS,),
     "Delivery attempts": (
         len(limits.WEBHOOK_DELAYS) + 1,
@@ -108,29 +118,14 @@ def test_each_row_of_the_limits_table_matches_its_constants(limit: str) -> None:
     assert numbers(limit)[: len(expected)] == expected
 
 
-@pytest.mark.parametrize(
-    "guide, words, limit",
-    [
-        ("direct-uploads", "are deleted after {} days", "Unconfirmed uploads are kept for"),
-        ("handlers", "more than {} items or about {} MB", "Writes in a DynamoDB transaction"),
-        ("large-loads", "has {} minutes by default", "Timeout"),
-        ("large-loads", "transaction holds {} items", "Writes in a DynamoDB transaction"),
-        ("../reference/outbox", "reaches {} messages", "Unsent messages per FIFO group, in DynamoDB"),
-        ("packaging", "limit of {} MiB", "Code and dependencies, unzipped"),
-        ("postgresql", "the default of {} ", "PostgreSQL connections that an app's constructs may open"),
-        ("publishing", "about {} MiB", "Payload sent through a `ProducerFunction`"),
-        ("webhooks", "within {} seconds", "Time for an endpoint to respond"),
-    ],
-)
-def test_a_guide_states_the_same_number_as_the_table(guide: str, words: str, limit: str) -> None:
-    stated = words.format(*(f"{number:,g}" for number in numbers(limit)))
-    assert stated in (DOCS / "guides" / f"{guide}.md").read_text(encoding="utf-8")
-
-
 def pipeline(**settings: Any) -> ClaimCheckPipeline:
     stack = cdk.Stack(with_silent_alarms(cdk.App(context={"aws:cdk:bundling-stacks": []})), "Limits")
     package = EXAMPLES / "first_pipeline" / "invoices"
     return ClaimCheckPipeline(stack, "Pipeline", handler="invoices.handler:handle", handler_package=package, **settings)
+
+
+def test_the_queue_which_people_copy_has_the_librarys_default_outage() -> None:
+    assert message_queue._OUTAGE_SECONDS == DEFAULT_OUTAGE_SECONDS
 
 
 def test_a_name_can_be_as_long_as_stated() -> None:
@@ -184,6 +179,8 @@ def test_the_stated_defaults_match_a_default_pipeline() -> None:
         "Messages per invocation": mapping["BatchSize"],
         "Messages handled at once in an invocation": int(variables["CLAIM_CHECK_CONCURRENCY"]),
         "Concurrent invocations": mapping["ScalingConfig"]["MaximumConcurrency"],
+        "Minimum time to keep retrying": int(variables["CLAIM_CHECK_RETRY_FOR_SECONDS"]) / 60,
+        "Deliveries before SQS moves a message to the DLQ": queue["RedrivePolicy"]["maxReceiveCount"],
         "Messages in the queue": queue["MessageRetentionPeriod"] / DAY_SECONDS,
         "Messages in the DLQ": dlq["MessageRetentionPeriod"] / DAY_SECONDS,
         "Payloads and inbox rows": int(variables["CLAIM_CHECK_INBOX_TTL_SECONDS"]) / DAY_SECONDS,

@@ -9,7 +9,6 @@ import textwrap
 import tomllib
 from collections.abc import Iterator
 from pathlib import Path
-from types import ModuleType
 
 import botocore.session
 import pytest
@@ -19,6 +18,7 @@ from botocore import xform_name
 from claim_check import errors, telemetry
 from claim_check.errors import ERROR_CODES
 from claim_check_ops.cli import app as cli
+from docs import generate_reference
 from tests.support.pages import DOCS, EXAMPLES, ROOT, Block, anchors, blocks, pages, prose
 
 # --- Links ----------------------------------------------------------------------------------------------------------
@@ -71,9 +71,9 @@ def test_the_package_description_has_no_relative_links() -> None:
 # --- What is generated ----------------------------------------------------------------------------------------------
 
 
-def test_reference_and_snippets_are_current(reference: ModuleType) -> None:
+def test_reference_and_snippets_are_current() -> None:
     """Fix: python docs/generate_reference.py."""
-    assert [str(path.relative_to(ROOT)) for path, _ in reference.stale()] == []
+    assert [str(path.relative_to(ROOT)) for path, _ in generate_reference.stale()] == []
 
 
 # --- Nothing is left out --------------------------------------------------------------------------------------------
