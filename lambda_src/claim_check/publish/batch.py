@@ -15,7 +15,7 @@ from typing import Final
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, PublishError
 from claim_check.messages.event import Event
-from claim_check.messages.payload_kinds import Claim, Inline, SentInline
+from claim_check.messages.payload_kinds import Inline, SentInline
 from claim_check.payloads import source as payload_source
 from claim_check.payloads.handover import failure_of
 from claim_check.payloads.sections import Section
@@ -24,7 +24,7 @@ from claim_check.payloads.watched_files import WatchedFile
 from claim_check.publish import batching, windows
 from claim_check.publish.kept_ids import keep_id
 from claim_check.publish.parallel import ParallelCalls
-from claim_check.publish.preparation import CLAIM_SLACK_BYTES, Draft, Preparation, Prepared
+from claim_check.publish.preparation import Draft, Preparation, Prepared
 from claim_check.publish.reused_files import require_own_content
 from claim_check.publish.sender import IdOrError, Published, Sender, Unpublished
 from claim_check.spec.limits import KIB
@@ -201,32 +201,9 @@ class Batch:
                     chain.append(cause)
 
     def _calls(self, prepared: Sequence[Prepared]) -> list[list[Prepared]]:
-        """Pack messages into requests. If ten don't fit in one request, move the largest payloads to S3 first."""
-        fitting: list[Prepared] = []
-        for ten in batched(prepared, self._limits.entries):
-            sizes = [self._preparation.size(message) for message in ten]
-            chosen = []
-            if sum(sizes) > self._limits.size:
-                chosen = batching.to_offload(sizes, list(map(self._size_in_s3, ten)), self._limits)
-            fitting += [self._offload(one) if index in chosen else one for index, one in enumerate(ten)]
-        items = [batching.Item(index, self._preparation.size(message)) for index, message in enumerate(fitting)]
-        return [[fitting[item.index] for item in call] for call in batching.pack(items, self._limits)]
-
-    def _size_in_s3(self, prepared: Prepared) -> int | None:
-        """Return the size that a message could have with its payload in S3, or None if the payload is already there."""
-        if isinstance(prepared.payload, Claim):
-            return None
-        claim = self._preparation.expected_claim(prepared.draft, prepared.payload.content_length)
-        return self._preparation.size(self._preparation.build_message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
-
-    def _offload(self, prepared: Prepared) -> Prepared:
-        """Move an inline payload to S3, so that more messages fit in one request. If that fails, it stays inline."""
-        if isinstance(prepared.payload, Claim):
-            return prepared
-        try:
-            return self._preparation.prepare_claim(prepared.draft, payload_source.of_bytes(prepared.payload.content))
-        except ClaimCheckError:
-            return prepared
+        """Pack messages into requests, in order."""
+        items = [batching.Item(index, self._preparation.size(message)) for index, message in enumerate(prepared)]
+        return [[prepared[item.index] for item in call] for call in batching.pack(items, self._limits)]
 
 
 def batch_error(results: Sequence[Published | Unpublished]) -> PublishError:

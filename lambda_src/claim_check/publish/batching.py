@@ -63,21 +63,3 @@ def rounds(items: Sequence[Item]) -> list[list[Item]]:
             all_rounds.append([])
         all_rounds[number].append(item)
     return all_rounds
-
-
-def to_offload(sizes: Sequence[int], offloaded_sizes: Sequence[int | None], limits: Limits = SQS) -> list[int]:
-    """Return the indexes of the messages whose payloads should move to S3, so that a batch fits in one request.
-
-    The largest payloads are chosen first, and as few as needed. ``offloaded_sizes`` has the size that each message
-    would have after the move, or None if its payload is already in S3.
-    """
-    excess = sum(sizes) - limits.size
-    chosen: list[int] = []
-    for position in sorted(range(len(sizes)), key=lambda position: -sizes[position]):
-        offloaded_size = offloaded_sizes[position]
-        if excess <= 0:
-            break
-        if offloaded_size is not None and offloaded_size < sizes[position]:
-            chosen.append(position)
-            excess -= sizes[position] - offloaded_size
-    return chosen

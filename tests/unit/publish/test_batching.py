@@ -5,7 +5,7 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check.publish.batching import SQS, Item, Limits, pack, rounds, to_offload
+from claim_check.publish.batching import SQS, Item, Limits, pack, rounds
 
 SIZES = st.lists(st.integers(1, 1_048_576), max_size=60)
 GROUPS = st.lists(st.sampled_from([None, "a", "b", "c"]), max_size=40)
@@ -31,11 +31,6 @@ def test_ten_entries_of_200_000_bytes_are_split_into_two_batches() -> None:
 def test_a_batch_at_the_size_limit_fits_and_one_byte_more_is_split() -> None:
     assert len(pack([Item(0, SQS.size - 1), Item(1, 1)])) == 1
     assert len(pack([Item(0, SQS.size), Item(1, 1)])) == 2
-
-
-def test_a_payload_is_offloaded_only_if_the_batch_exceeds_the_size_limit() -> None:
-    assert to_offload([SQS.size - 1, 1], [500, None]) == []
-    assert to_offload([SQS.size, 1], [500, None]) == [0]
 
 
 def test_an_oversized_item_gets_its_own_request() -> None:
@@ -66,22 +61,3 @@ def test_items_of_one_fifo_group_are_split_across_successive_sends_in_their_orig
         order = [item.index for one in found for item in one if item.group == group]
         assert order == sorted(order)
     assert all(item in found[0] for item in items if item.group is None)
-
-
-@given(st.lists(st.tuples(st.integers(1, 400_000), st.one_of(st.none(), st.integers(500, 2_000))), max_size=10))
-def test_offloading_picks_the_largest_payloads_and_no_more_than_needed(pairs: list[tuple[int, int | None]]) -> None:
-    sizes, small = [size for size, _ in pairs], [after for _, after in pairs]
-    chosen = to_offload(sizes, small)
-
-    def total(positions: list[int]) -> int:
-        return sum(small[place] or 0 if place in positions else size for place, size in enumerate(sizes))
-
-    if sum(sizes) <= SQS.size:
-        assert chosen == []
-    elif chosen:
-        assert total(chosen[:-1]) > SQS.size
-        useful = [place for place, size in enumerate(sizes) if (after := small[place]) is not None and after < size]
-        assert total(chosen) <= SQS.size or sorted(chosen) == useful
-        assert [sizes[place] for place in chosen] == sorted((sizes[place] for place in chosen), reverse=True)
-        left = [sizes[place] for place in useful if place not in chosen]
-        assert not left or max(left) <= min(sizes[place] for place in chosen)
