@@ -77,7 +77,7 @@ def test_a_test_can_import_the_handler_with_the_conftest(tmp_path: Path) -> None
 def test_the_example_runs_as_shown_from_an_empty_folder(tmp_path: Path) -> None:
     shown = [block.text for block in blocks() if block.page == PAGE]
     start = next(index for index, text in enumerate(shown) if "Producer.from_stack(" in text)
-    publisher, handler, app, first_shell, second_shell = shown[start : start + 5]
+    publisher, handler, app, first_shell, second_shell, record = shown[start : start + 6]
     project, log = tmp_path / "project", tmp_path / "first shell"
     (project / "sales").mkdir(parents=True)
     for name, text in {"sales/handler.py": handler, "app.py": app, "publish.py": publisher}.items():
@@ -97,8 +97,9 @@ def test_the_example_runs_as_shown_from_an_empty_folder(tmp_path: Path) -> None:
         try:
             wait_until(lambda: "no_proxy" in log.read_text() or up.poll() is not None, what="local up", timeout=600)
             assert up.poll() is None, log.read_text()
-            assert "completed" in output_of(second_shell).lower()
-            output_of(second_shell)
+            printed = [line.strip() for line in output_of(second_shell).splitlines()]
+            assert printed.count("2026-07  completed  july.csv") == 2
+            assert set(record.splitlines()) <= set(printed)
             pasted = "\n".join(re.findall(r"^ *(?:unset|export) .*", log.read_text(), re.MULTILINE))
             output_of(f"{pasted}\npython publish.py")
             assert output_of(f"{pasted}\npython -c '{READ_TOTALS}'") == "195.75\n"
