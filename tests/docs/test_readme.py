@@ -1,4 +1,4 @@
-"""The README, and the fork and the stacks that it links to. `test_tutorial.py` deploys its example."""
+"""The README, and the fork and the stacks that it links to."""
 
 import os
 import re
