@@ -44,5 +44,10 @@ jobs:
           node-version: "26"
           package-manager-cache: false
       - uses: ./.github/actions/install-programs
-      - name: Run the unit, contract, and stack tests with the newest dependencies
-        run: make test-newest
+      - run: make setup
+      # The test tools keep their locked versions, so that a failure is one that users would have too.
+      - run: .venv/bin/uv pip install --python .venv --upgrade --requirements pyproject.toml --extra cli --group app
+      # A newer CDK or cdk-nag can fail an unchanged stack, so also check a new project and the example app.
+      - run: >-
+          make pytest TESTS="tests/unit tests/stores tests/docs/test_new_project.py
+          tests/infrastructure/test_documents_stack.py::test_the_app_synthesizes_with_all_checks_on"
