@@ -142,6 +142,7 @@ def test_retries_can_last_as_long_as_stated() -> None:
             pipeline(retry_for=cdk.Duration.hours(round(hours * 1.1)), fifo=fifo, retention=cdk.Duration.days(14))
 
 
+@pytest.mark.slow
 def test_the_documented_limit_on_tenants_and_event_types_per_iam_role_is_accurate_to_10_percent() -> None:
     def synthesize(combinations: float) -> None:
         tenants = [f"tenant-{number}" for number in range(round(combinations))]
