@@ -13,7 +13,7 @@ import pytest
 from claim_check_cdk.packaging.uv import find_uv
 from claim_check_ops.shell.aws import listed
 from tests.support.cloudformation import deploy_assembly
-from tests.support.pages import EXAMPLES, ROOT
+from tests.support.pages import EXAMPLES, ROOT, synthesize
 from tests.support.settling import settle
 from tests.support.waiting import wait_until
 
@@ -59,23 +59,22 @@ def test_a_vendored_copy_of_the_constructs_synthesizes_the_same_template_without
     assert '"ExpirationInDays": 45' in copy
 
 
-def deploy_the_example(aws, folder, package):
-    """Package and deploy the fork page's consumer, with `MessageQueue` from ``package``."""
+def deploy_the_example(aws, folder):
+    """Package and deploy the fork page's consumer. The library and its copy must give it the same template."""
     shutil.copytree(EXAMPLES / "one_construct", folder, dirs_exist_ok=True)
     assert fork(folder / "claims").returncode == 0
-    name = package.replace("_", "-")
-    app = folder / "app.py"
-    app.write_text(app.read_text().replace("claim_check_cdk", package).replace('app, "Orders"', f'app, "{name}"'))
     install = [find_uv(), "pip", "install", "--python", sys.executable, "--target", "function", "aws-lambda-powertools"]
     subprocess.run([*install, "--constraint", (ROOT / "requirements-dev.txt").as_uri()], cwd=folder, check=True)
-    subprocess.run([sys.executable, app], cwd=folder, env=os.environ | {"CDK_OUTDIR": "cdk.out"}, check=True)
-    return deploy_assembly(aws, folder / "cdk.out")[name]
+    app = folder / "app.py"
+    original = synthesize(app, folder / "original")
+    app.write_text(app.read_text().replace("claim_check_cdk", "claims"))
+    assert synthesize(app, folder / "cdk.out") == original
+    return deploy_assembly(aws, folder / "cdk.out")["Orders"]
 
 
-@pytest.mark.parametrize("package", ["claim_check_cdk", "claims"])
-def test_the_example_consumer_dead_letters_a_failing_message_but_not_its_neighbor(embedded_aws, tmp_path, package):
+def test_the_example_consumer_dead_letters_a_failing_message_but_not_its_neighbor(embedded_aws, tmp_path):
     aws = embedded_aws
-    stack = deploy_the_example(aws, tmp_path, package)
+    stack = deploy_the_example(aws, tmp_path)
     queue = stack.outputs["QueueUrl"]
     dlq = stack.physical_id("OrdersDeadLetterQueue", resource_type="AWS::SQS::Queue")
     function = stack.physical_id("Worker", resource_type="AWS::Lambda::Function")
