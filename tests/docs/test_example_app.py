@@ -2,19 +2,24 @@
 
 import json
 import re
+import runpy
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+import aws_cdk as cdk
 import pytest
 from aws_cdk.assertions import Template
 
+import app
 from docs import generate_costs
 from stacks import plain_stack
+from stacks.examples import __main__ as examples
 from stacks.examples.documents_stack import DocumentsStack
 from stacks.settings import Settings
 from tests.releases.resources import stateful_resources
 from tests.support.pages import DOCS
-from tests.support.templates import PROJECT, new_app, run_app
+from tests.support.templates import PROJECT, app_context, new_app
 
 
 def test_the_repository_has_two_plain_stacks_and_six_examples(development: Path) -> None:
@@ -29,13 +34,20 @@ def test_the_repository_has_two_plain_stacks_and_six_examples(development: Path)
     [(None, {"Plain", "Fifo"}), ("example-stacks.md", {"Documents", "Evidence", "Ingest", "Orders", "Wallet"})],
     ids=["app", "examples"],
 )
-def test_each_app_has_only_its_own_stacks(tmp_path: Path, page, stacks) -> None:
+def test_each_app_has_only_its_own_stacks(tmp_path: Path, monkeypatch, page, stacks) -> None:
+    """The stacks are left empty here, because ``development`` synthesizes all of them."""
+    for kind in (*vars(app).values(), *vars(examples).values()):
+        if isinstance(kind, type) and issubclass(kind, cdk.Stack):
+            monkeypatch.setattr(
+                kind, "__init__", lambda stack, scope, name, **_: cdk.Stack.__init__(stack, scope, name)
+            )
+    monkeypatch.setattr(cdk, "App", partial(cdk.App, context=app_context(), outdir=str(tmp_path)))
     command = json.loads((PROJECT / "cdk.json").read_bytes())["app"]
     if page:
         command = re.search(r'--app "(.*?)"', (DOCS / "deploy" / page).read_text(encoding="utf-8"))[1]
-    done = run_app(tmp_path, command=command.split()[1:], **{"aws:cdk:bundling-stacks": []})
-    assert done.returncode == 0, done.stderr
-    assert generate_costs.stacks_of(tmp_path).keys() == stacks
+    script = {"app.py": app.__file__, "-m stacks.examples": examples.__file__}[command.partition(" ")[2]]
+    runpy.run_path(script, run_name="__main__")
+    assert {file.name.partition(".")[0] for file in tmp_path.glob("*.template.json")} == stacks
 
 
 def test_only_the_listed_consumers_run_batches(development: Path) -> None:
