@@ -172,7 +172,7 @@ def test_a_second_model_of_one_type_is_refused_until_it_has_an_id(store, how):
 
 
 def test_two_threads_cannot_both_stage_one_type(store, monkeypatch):
-    prepare, is_preparing, has_finished = Producer.prepare, threading.Event(), threading.Event()
+    prepare, is_preparing, has_finished = Producer.start_preparing, threading.Event(), threading.Event()
 
     def slowly(*arguments, **options):
         is_preparing.set()
@@ -190,14 +190,14 @@ def test_two_threads_cannot_both_stage_one_type(store, monkeypatch):
                 has_finished.set()
             first.result()
 
-    monkeypatch.setattr(Producer, "prepare", slowly)
+    monkeypatch.setattr(Producer, "start_preparing", slowly)
     assert (len(store.deliver(handle)), types(store)) == (1, [])
 
 
 def test_a_stage_that_failed_can_be_repeated(store, monkeypatch):
     def handle(message, tx):
         with monkeypatch.context() as patch, suppress(PublishError):
-            patch.setattr(Producer, "prepare", Mock(side_effect=PublishError("denied")))
+            patch.setattr(Producer, "start_preparing", Mock(side_effect=PublishError("denied")))
             staging(store, Scored(1))(message, tx)
         staging(store, Scored(1))(message, tx)
 

@@ -18,6 +18,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, NoReturn
 
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, Unavailable
@@ -26,6 +27,7 @@ from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Claim, Inline
 from claim_check.outbox.rows import BulkStagingStore, OutboxRow, StagingStore, staged_before, stored_under
 from claim_check.payloads.objects import UploadUnconfirmed
+from claim_check.publish.parallel import ParallelCalls
 from claim_check.publish.preparation import Prepared
 from claim_check.publish.producer import Producer
 from claim_check.serialization.models import IncompleteModel
@@ -126,10 +128,10 @@ class Adding:
         bulk = self.store if len(self.entries) > 1 and isinstance(self.store, BulkStagingStore) else None
         results: list[Staged] = []
         later: list[tuple[Entry, OutboxRow]] = []
-        with self._each_only_once():
-            for entry in self.entries:
+        with self._each_only_once(), self.producer.threads_for(len(self.entries)) as threads:
+            for entry, wait_for_message in self._start_all(threads):
                 with self._recording_errors(entry):
-                    staged, row = self._prepare(entry)
+                    staged, row = self._result_and_row(entry, wait_for_message())
                     results.append(staged)
                     if row is not None and bulk:
                         later.append((entry, row))
@@ -143,14 +145,32 @@ class Adding:
             raise self._repeats[0]
         return results
 
+    def _start_all(self, threads: ParallelCalls) -> list[tuple[Entry, Callable[[], Prepared]]]:
+        """Start to store the payloads. Only uploads run on the threads, so rows are read and added on this one."""
+        started = []
+        for entry in self.entries:
+            with self._recording_errors(entry):
+                self._look_for_repeat(entry)
+                wait_for_message = self.producer.start_preparing(
+                    entry.event, threads, trace_header=self.trace_header, may_upload=partial(self._may_upload, entry)
+                )
+                started.append((entry, wait_for_message))
+        return started
+
     # --- What a repeat means ----------------------------------------------------------------------------------------
 
-    def _prepare(self, entry: Entry) -> tuple[Staged, OutboxRow | None]:
-        """Store an event's payload, and return the row to add, or None if the event is skipped."""
+    def _look_for_repeat(self, entry: Entry) -> None:
         stored = self._stored(entry)
         if stored is not None and not self._skips_repeat(entry):
             raise staged_before(stored, self.producer.fingerprint(entry.event))  # without an upload
-        prepared = self.producer.prepare(entry.event, trace_header=self.trace_header)  # the handler may save its claim
+
+    def _may_upload(self, entry: Entry) -> bool:  # noqa: ARG002 - a request's answer depends on it
+        """Upload even a skipped event's payload, because the handler may save its claim."""
+        return True
+
+    def _result_and_row(self, entry: Entry, prepared: Prepared) -> tuple[Staged, OutboxRow | None]:
+        """Return an event's result, and the row to add, or None if the event is skipped."""
+        stored = self._stored(entry)
         row = self.row_of(entry.event, prepared)
         if stored is None:
             return staged_as(row, prepared), row

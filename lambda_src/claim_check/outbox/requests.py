@@ -112,20 +112,22 @@ class AddingToRequest(Adding):
 
     so_far: Request
 
-    def _prepare(self, entry: Entry) -> tuple[Staged, OutboxRow | None]:
+    def _look_for_repeat(self, entry: Entry) -> None:
         """Read the event's row only if that's needed now. `Request` reads the others together, when the block ends."""
-        event = entry.event
-        if self.store.takes_locks or event.message_id is None:  # `Staged` would need the stored row's ID
+        if self.store.takes_locks or entry.event.message_id is None:  # `Staged` would need the stored row's ID
             self._stored(entry)
-        prepared = self.producer.prepare(
-            event,
-            trace_header=self.trace_header,
-            may_upload=lambda: self._stored(entry) is None and not self.so_far.is_repeat,
-        )
-        stored = stored_under(entry.keys, self._rows or {})
-        if stored is not None or self.so_far.is_repeat:
-            return self._skip(entry, prepared, stored), None
-        row = self.row_of(event, prepared)
+
+    def _may_upload(self, entry: Entry) -> bool:
+        return self._stored(entry) is None and not self._is_repeat()
+
+    def _is_repeat(self) -> bool:
+        """Whether one of the transaction's events is known to be stored. That includes this call's later ones."""
+        return self.so_far.is_repeat or bool(self._rows)
+
+    def _result_and_row(self, entry: Entry, prepared: Prepared) -> tuple[Staged, OutboxRow | None]:
+        if self._is_repeat():
+            return self._skip(entry, prepared, stored_under(entry.keys, self._rows or {})), None
+        row = self.row_of(entry.event, prepared)
         return staged_as(row, prepared), row
 
     def _skip(self, entry: Entry, prepared: Prepared, stored: OutboxRow | None) -> Staged:

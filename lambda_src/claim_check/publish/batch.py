@@ -16,7 +16,6 @@ from typing import Final
 from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, PublishError
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Inline, SentInline
-from claim_check.payloads import source as payload_source
 from claim_check.payloads.handover import failure_of
 from claim_check.payloads.sections import Section
 from claim_check.payloads.source import PayloadSource, Readable, Step
@@ -34,9 +33,6 @@ WAVE: Final = 100
 
 WAVES_AHEAD: Final = 2
 """How many waves can be in flight while the next one is prepared."""
-
-SMALL_BYTES: Final = 16 * KIB
-"""The largest inline payload that a batch prepares on the calling thread."""
 
 _KEPT_BODY_LENGTH: Final = KIB
 """The longest payload that a generator's result keeps. That's about the size of the result itself."""
@@ -149,15 +145,10 @@ class Batch:
 
     def _prepare_all(self, entries: Sequence[_Entry]) -> list[Prepared | ClaimCheckError]:
         """Return each entry's message or error, in order. Small inline ones aren't worth handing to a thread."""
-        small = [self._prepare_small(draft, payload) for draft, payload in entries]
+        small = [self._preparation.prepare_small(draft, payload) for draft, payload in entries]
         left = [entry for entry, prepared in zip(entries, small, strict=True) if prepared is None]
         others = iter(self._threads.map(self._prepare, left))
         return [prepared or next(others) for prepared in small]
-
-    def _prepare_small(self, draft: Draft, payload: Readable | ClaimCheckError) -> Prepared | None:
-        if not isinstance(payload, bytes) or len(payload) > min(SMALL_BYTES, self._preparation.max_payload_bytes):
-            return None
-        return self._preparation.prepare_inline(draft, payload_source.of_bytes(payload))
 
     def _prepare(self, entry: _Entry) -> Prepared | ClaimCheckError:
         draft, payload = entry

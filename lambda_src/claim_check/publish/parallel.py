@@ -12,7 +12,7 @@ class ParallelCalls:
 
     def __init__(self, parallel: int) -> None:
         """Allow up to ``parallel`` concurrent calls. With 1, no threads are used."""
-        self._parallel = parallel
+        self.parallel = parallel
         self._pool: ThreadPool | None = None
 
     def __enter__(self) -> Self:
@@ -32,10 +32,10 @@ class ParallelCalls:
 
         Set ``wait`` if you'll wait for the results immediately, so that a single call needs no thread.
         """
-        if self._parallel == 1 or (wait and len(items) <= 1):
+        if self.parallel == 1 or (wait and len(items) <= 1):
             results = [function(item) for item in items]
             return lambda: results
         if self._pool is None:
-            self._pool = ThreadPool(self._parallel, thread_name_prefix="publish")
+            self._pool = ThreadPool(self.parallel, thread_name_prefix="publish")
         futures = [self._pool.submit(copy_context().run, function, item) for item in items]
         return lambda: [future.result() for future in futures]

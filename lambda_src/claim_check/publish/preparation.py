@@ -27,7 +27,7 @@ from claim_check.publish.reused_files import file_has_changed, require_own_conte
 from claim_check.runtime import Runtime, published_to
 from claim_check.settings import ProducerSettings
 from claim_check.spec import object_keys
-from claim_check.spec.limits import DEFAULT_RESERVE_BYTES, S3_MAX_OBJECT_BYTES, SQS_MAX_ATTRIBUTES
+from claim_check.spec.limits import DEFAULT_RESERVE_BYTES, KIB, S3_MAX_OBJECT_BYTES, SQS_MAX_ATTRIBUTES
 from claim_check.spec.wire_format import (
     ATTRIBUTE_EVENT_TYPE,
     ATTRIBUTE_TENANT_ID,
@@ -41,6 +41,9 @@ _COMPRESSION_BYTES: Final = len('"compression":"gzip","uncompressedLength"') - l
 
 CLAIM_SLACK_BYTES: Final = len(',"versionId":""') + 1024 + len(".999999999") + _COMPRESSION_BYTES
 """How much a claim can grow once its object is written, from a version ID, a key suffix, and compression fields."""
+
+SMALL_BYTES: Final = 16 * KIB
+"""The largest inline payload that isn't worth handing to a thread."""
 
 _CHANGED_FILE: Final = (
     "the payload's file changed after its event was created, and the event gets the new content. If you reuse a file "
@@ -169,6 +172,12 @@ class Preparation:
         return payload_source.opened(
             payload, max_bytes=self.max_payload_bytes, part_size=self._writer.part_size, on_progress=draft.on_progress
         )
+
+    def prepare_small(self, draft: Draft, payload: object) -> Prepared | None:
+        """Build the message for a small inline payload, which needs no I/O. Return None for any other."""
+        if not isinstance(payload, bytes) or len(payload) > min(SMALL_BYTES, self.max_payload_bytes):
+            return None
+        return self.prepare_inline(draft, payload_source.of_bytes(payload))
 
     def prepare_inline(self, draft: Draft, source: PayloadSource) -> Prepared | None:
         """Build a message that carries its payload, or return None if the payload has to go to S3."""

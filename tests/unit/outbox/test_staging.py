@@ -1,7 +1,9 @@
 """How an outbox stages events with an application's writes."""
 
 import asyncio
+import io
 import json
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from datetime import UTC, date, datetime, timedelta, timezone
@@ -392,6 +394,69 @@ def test_stage_async_needs_postgresql():
     assert world.faults.calls == []
 
 
+# --- Concurrent uploads -----------------------------------------------------------------------------------------------
+
+
+def photo(identity, payload=b"JFIF", **fields):
+    return event_of(identity, payload=payload, content_type="image/jpeg", **fields)
+
+
+def stage_together(world, events):
+    outbox = world.outbox()
+    with outbox.transaction() as tx:
+        return outbox.stage_many(events, tx)
+
+
+def test_stage_many_uploads_concurrently_and_keeps_the_order(fifo, tmp_path):
+    (tmp_path / "c").write_bytes(b"c")
+    payloads = {"a": b"a", "b": io.BytesIO(b"b"), "c": tmp_path / "c"}
+    fifo.faults.on("put_if_absent", threading.Barrier(3, timeout=10).wait, times=3)
+    events = [photo(name, payload, group=GROUP) for name, payload in payloads.items()]
+    *uploaded, inline = stage_together(fifo, [*events, event_of("d", group=GROUP)])
+    assert [fifo.objects.content(BUCKET, one.claim.key) for one in uploaded] == [b"a", b"b", b"c"]
+    fifo.deliver()
+    assert (inline.claim, fifo.sent()) == (None, [*"abcd"])
+
+
+def test_stage_many_reads_the_parts_of_one_stream_in_order_on_the_callers_thread(world):
+    stream, readers = io.BytesIO(b"abc"), set()
+
+    class Part(io.RawIOBase):
+        left = 1
+
+        def read(self, _size=-1):
+            readers.add(threading.current_thread())
+            content, self.left = stream.read(self.left), 0
+            return content
+
+    staged = stage_together(world, [photo(name, Part()) for name in "abc"])
+    assert [world.objects.content(BUCKET, one.claim.key) for one in staged] == [b"a", b"b", b"c"]
+    assert readers == {threading.current_thread()}
+
+
+@pytest.mark.parametrize("error", [PublishError("denied"), Unavailable("outage")], ids=str)
+def test_stage_many_commits_nothing_if_a_caught_error_came_from_an_uploads_thread(world, error):
+    outbox = world.outbox()
+
+    def request():
+        with outbox.transaction() as tx, suppress(PublishError):
+            tx.put(ORDERS, {"pk": "o-1"})
+            outbox.stage_many([event_of("inline"), photo("a"), photo("b")], tx)
+
+    world.faults.fail("put_if_absent", error, skip=1, times=99)
+    with pytest.raises(PublishError):
+        request()
+    assert (world.ordered(), world.states()) == ([], [])
+
+
+@pytest.mark.parametrize("names", ["ab", "ba"])
+def test_stage_many_uploads_nothing_for_a_partly_repeated_request(world, names):
+    stage_together(world, [photo("a")])
+    with pytest.raises(Conflict, match="a was staged before, but b"):
+        stage_together(world, map(photo, names))
+    assert (world.faults.count("put_if_absent"), world.states()) == (1, ["PENDING"])
+
+
 # --- Caught outages ---------------------------------------------------------------------------------------------------
 # An event is not lost in silence to an outage or a denial that the handler has caught.
 
@@ -422,7 +487,7 @@ def test_an_event_without_an_id_that_inherits_a_correlation_id_commits_if_it_is_
 
     def handle(_, tx):
         with monkeypatch.context() as patch, suppress(Unavailable):
-            patch.setattr(Producer, "prepare", Mock(side_effect=Unavailable("one outage")))
+            patch.setattr(Producer, "start_preparing", Mock(side_effect=Unavailable("one outage")))
             outbox.stage(event, tx)
         outbox.stage(event, tx)
 
@@ -439,7 +504,7 @@ def test_a_denied_event_can_be_skipped_with_a_warning(monkeypatch):
     outbox = world.outbox()
     with outbox.transaction() as tx:
         outbox.stage(event_of("o-1"), tx)
-        monkeypatch.setattr(Producer, "prepare", denied())
+        monkeypatch.setattr(Producer, "start_preparing", denied())
         with suppress(PublishError):
             outbox.stage(event_of("o-2"), tx)
     assert (world.states(), world.telemetry.events("warning")) == (["PENDING"], ["not staged: AccessDenied"])

@@ -44,7 +44,7 @@ from claim_check.messages.payload_kinds import BytesInline, Claim, Inline, Pinne
 from claim_check.payloads.source import PayloadSource, json_text, opened
 from claim_check.payloads.text import charset_of, declared_decoding
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.batch import SMALL_BYTES
+from claim_check.publish.preparation import SMALL_BYTES
 from claim_check.publish.sending import send_all
 from claim_check.spec import object_keys, tables
 from claim_check.spec.limits import DAY_SECONDS, SQS_MAX_VISIBILITY_SECONDS
