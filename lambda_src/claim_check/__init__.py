@@ -14,7 +14,7 @@ Each exported name is imported on first use. Errors that aren't exported here ar
 
 import concurrent.futures.thread as _  # noqa: F401 - it can't be imported at exit, where `Producer` may first be used
 
-lazy from claim_check.consume.batch import Consumer
+lazy from claim_check.consume.consumer import Consumer
 lazy from claim_check.dynamodb.transaction import Transaction
 lazy from claim_check.dynamodb.writes import Condition, Table
 lazy from claim_check.errors import (

@@ -161,7 +161,7 @@ def message_bytes(record):
     ],
 )
 def test_estimate_is_within_ten_percent_of_measured_usage(work, clients, monkeypatch, capsys):
-    monkeypatch.setattr("claim_check.consume.watcher.QUICK_SECONDS", 0)  # or the calls would depend on the time
+    monkeypatch.setattr("claim_check.consume.visibility.QUICK_SECONDS", 0)  # or the calls would depend on the time
     monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", str(DEFAULT_MEMORY_MIB))  # a worker would read in ranges
     run = Run(clients, work)
     if work.rate >= assumed.STEADY_RATE:

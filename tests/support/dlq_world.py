@@ -7,7 +7,7 @@ from typing import Any, cast
 
 from botocore.exceptions import ClientError
 
-from claim_check.consume.batch import Consumer
+from claim_check.consume.consumer import Consumer
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.dynamodb.transaction import Transaction

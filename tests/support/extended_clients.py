@@ -7,7 +7,7 @@ from typing import Any
 
 from claim_check.aws.session import Clients
 from claim_check.aws.wiring import consumer, producer
-from claim_check.consume.batch import Consumer
+from claim_check.consume.consumer import Consumer
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.handler.message import Message
 from claim_check.messages.delivery import from_api

@@ -294,7 +294,7 @@ class Model:
     def _go(  # noqa: PLR0917 - what a step knows
         self, state: State, number: int, worker: Worker, nxt: str, held: Row | None, changes: dict[str, object]
     ) -> State:
-        """Move to the next message or end the batch, as `Consumer._work_through` does."""
+        """Move to the next message or end the batch, as `Batch.work_through` does."""
         first, *rest = worker.todo
         if nxt == "ack" or (nxt in STOPPED and rest and self._carelessly(nxt)):
             acked = (*worker.acked, first) if nxt == "ack" else worker.acked

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from claim_check.consume.batch import Consumer
+from claim_check.consume.consumer import Consumer
 from claim_check.foreign.extended_client import POINTER_CLASS
 from claim_check.handler.signatures import Handler
 from claim_check.inbox import InboxRow

@@ -11,7 +11,7 @@ _MODULES = (
     "claim_check.outbox.table",
     "claim_check.sql.connecting",
     "claim_check.aws.powertools",
-    "claim_check.consume.batch",
+    "claim_check.consume.consumer",
     "claim_check.worker.loop",
     "claim_check_ops.cli",
     "pytest",  # each process imports the main module of the tests again

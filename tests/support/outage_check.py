@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 from unittest import mock
 
-from claim_check.consume.batch import Consumer
+from claim_check.consume.consumer import Consumer
 
 
 @contextmanager

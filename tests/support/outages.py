@@ -4,7 +4,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from claim_check.consume.batch import Consumer
+from claim_check.consume.consumer import Consumer
 from claim_check.errors import AccessDenied, RetryLater, Unavailable
 from claim_check.testing.faults import Crash
 from tests.support.harness import Fakes, documents

@@ -37,7 +37,7 @@ from typing import NamedTuple
 
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ErrorCode, LostLease
-from claim_check.inbox import Guard, Inbox, InboxRow, Lease, Refused, Taken, Verdict, may_take, taken
+from claim_check.inbox import FailResult, Guard, Inbox, InboxRow, Lease, Refused, Taken, Verdict, may_take, taken
 from claim_check.inbox.rows import Position
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import Envelope
@@ -268,7 +268,6 @@ def _inbox(table: Table, *, ended: bool = False, token: int = FRESH) -> tuple[In
         table,
         consumer=CONSUMER,
         ttl_seconds=1,
-        max_attempts=MAX_ATTEMPTS,
         runtime=ManualClock(now).runtime(new_id=lambda: str(token)),
     )
     return inbox, 100.0 * FRESH - now
@@ -291,7 +290,7 @@ def gate(row: Row | None, ended: bool, mid: int, token: int, bug: str) -> Answer
     """Call `Inbox.gate`, and handle its result as `Processor` does."""
     table = Table(row, bug)
     inbox, seconds = _inbox(table, ended=ended, token=token)
-    answer = inbox.gate(ENVELOPE, _delivery(mid), lease_seconds=seconds)
+    answer = inbox.gate(ENVELOPE, _delivery(mid), lease_seconds=seconds, max_attempts=MAX_ATTEMPTS)
     if isinstance(answer, Lease):
         return _left(table), "crashing" if answer.possibly_crashing else "run", _lower(answer.row)
     step = {
@@ -350,10 +349,10 @@ def fail(row: Row, held: Row, kind: str, bug: str) -> tuple[Row | None, str]:
     refund = (kind == "refund" and bug != "refunds-count") or (crashed and bug != "set-aside-is-counted")
     code = ErrorCode.HANDLER_CRASHED if crashed else ErrorCode.HANDLER_FAILED
     try:
-        committed = inbox.fail(Lease(_lift(held), possibly_crashing=False), code=code, text="", refund=refund)
+        result = inbox.fail(Lease(_lift(held), possibly_crashing=False), code=code, text="", refund=refund)
     except LostLease:
         return row, "leave"
-    if committed:
+    if result is FailResult.ALREADY_COMMITTED:
         return row, "ack"
     return _left(table), "alone" if crashed else "wait"
 

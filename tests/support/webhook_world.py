@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume.batch import Consumer
+from claim_check.consume.consumer import Consumer
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.spec.limits import WEBHOOK_DELAYS
 from claim_check.webhooks import Webhooks, signature, signing_secrets

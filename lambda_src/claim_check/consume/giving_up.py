@@ -21,7 +21,7 @@ from claim_check.inbox.rows import storable_text
 from claim_check.messages.delivery import Delivery
 from claim_check.metrics import Metric
 from claim_check.telemetry.message_log import Reason
-lazy from claim_check.consume.attempt import Task
+lazy from claim_check.consume.task import Task
 lazy from claim_check.foreign.reading import record_of
 lazy from claim_check.inbox import InboxRow
 
@@ -143,6 +143,7 @@ class BlockGroup:
             self.inbox.reopen(row)
         except Unavailable:
             return self.delays.retry_later(task.delivery, infrastructure=True)
+        task.log.deferral("its dead-lettering was undone, because the consumer no longer has a DLQ")
         return DEFERRED_BRIEFLY
 
     def if_undeliverable(self, *_: object, **__: object) -> None:

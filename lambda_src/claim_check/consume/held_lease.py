@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from claim_check.errors import ConsumeError, Unavailable
 from claim_check.handler.commit import Deadlock, TransactionConflict
-from claim_check.inbox import Inbox, Lease, Position
+from claim_check.inbox import FailResult, Inbox, Lease, Position, WriteRefused
 from claim_check.payloads.room import StartOver
 from claim_check.runtime import Deadline, Runtime
 lazy from claim_check.handler.transaction import BaseTransaction
@@ -72,11 +72,11 @@ class HeldLease:
                 self._reopen()
             raise
 
-    def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> int | None:
+    def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> WriteRefused | None:
         """Commit one batch of a load, like `Inbox.complete`. Heartbeats wait meanwhile, and resume if it succeeds."""
         with self._lock:
             result = self._inbox.advance(self._lease, writes, position, receive_count=receive_count)
-            if not isinstance(result, Lease):
+            if isinstance(result, WriteRefused):
                 return result
             self._lease = result
             self._is_closed = False
@@ -105,6 +105,6 @@ class HeldLease:
             self._is_closed = True
             return self._lease
 
-    def give_back(self, error: ConsumeError) -> bool:
+    def give_back(self, error: ConsumeError) -> FailResult:
         """Release the lease without counting the attempt. The result and errors are the same as for `Inbox.fail`."""
         return self._inbox.fail(self.close(), code=error.code, text=str(error), refund=True)

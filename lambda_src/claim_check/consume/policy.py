@@ -71,6 +71,33 @@ class RetryPeriod:
         return min(delay, max(1, math.floor(self.seconds - self.elapsed) + 1))
 
 
+class AttemptLimits(NamedTuple):
+    """How long a consumer keeps trying a message that fails.
+
+    Attributes:
+        max_attempts: The number of attempts after which it gives up.
+        retry_for_seconds: The least time from the first failure until it gives up, or 0 to go by attempts alone.
+        has_dlq: Whether giving up dead-letters the message. Without a DLQ, the attempts go on, but raise an alarm.
+    """
+
+    max_attempts: int
+    retry_for_seconds: int
+    has_dlq: bool
+
+    @property
+    def at_gate(self) -> int | None:
+        """The number of attempts that the gate admits, or None if a message can have more than ``max_attempts``."""
+        return self.max_attempts if self.has_dlq and not self.retry_for_seconds else None
+
+    def is_final(self, attempt_number: int, period: RetryPeriod | None) -> bool:
+        """Whether to give up if this attempt fails. ``period`` is the message's own, if ``retry_for`` applies to it."""
+        return attempt_number >= self.max_attempts and not _has_time(period)
+
+
+def _has_time(period: RetryPeriod | None) -> bool:
+    return period is not None and not period.is_over
+
+
 class History(NamedTuple):
     """A message's failures so far, including the current one, and their limits.
 
@@ -82,7 +109,7 @@ class History(NamedTuple):
 
     attempts: int
     deliveries: int
-    max_attempts: int
+    limits: AttemptLimits
     period: RetryPeriod | None
 
 
@@ -113,10 +140,9 @@ def _is_final(error: Exception, history: History) -> bool:
         return True
     if is_refunded(error):
         return False
-    has_time = history.period is not None and not history.period.is_over
     if isinstance(error, ConsumeError) and error.attempt_limit and history.attempts >= error.attempt_limit:
-        return not (has_time and isinstance(error, AccessDenied))
-    return history.attempts >= history.max_attempts and not has_time
+        return not (_has_time(history.period) and isinstance(error, AccessDenied))
+    return history.limits.is_final(history.attempts, history.period)
 
 
 def _delay(error: Exception, history: History, jitter: float) -> int:
@@ -130,23 +156,21 @@ def _delay(error: Exception, history: History, jitter: float) -> int:
     requested = None
     if isinstance(error, RetryLater) and error.seconds is not None:
         requested = math.ceil(min(MAX_RETRY_DELAY_SECONDS, error.seconds))
-    if history.period is None or failures < history.max_attempts:
+    if history.period is None or failures < history.limits.max_attempts:
         return backoff if requested is None else requested
     if not is_refunded(error) and not history.period.is_over:
         backoff = history.period.shortened(backoff)
     return max(backoff, requested or 0)
 
 
-def decide_after_crash(
-    crashed: InboxRow, period: RetryPeriod, jitter: float, *, max_attempts: int, has_dlq: bool
-) -> Decision | None:
+def decide_after_crash(crashed: InboxRow, limits: AttemptLimits, period: RetryPeriod, jitter: float) -> Decision | None:
     """Decide what follows an attempt that never finished, under ``retry_for``. None means another attempt right now.
 
     A crash that follows a wait is delayed even if attempts are left, to record when the failures began. Otherwise, the
     wait would count toward ``retry_for``.
     """
-    has_attempts = crashed.attempts < max_attempts and crashed.last_outcome is not Status.WAITING
-    if has_attempts or (period.is_over and not has_dlq):
+    has_attempts = crashed.attempts < limits.max_attempts and crashed.last_outcome is not Status.WAITING
+    if has_attempts or (period.is_over and not limits.has_dlq):
         return None
     delay = period.shortened(DEFAULT_BACKOFF.delay(crashed.attempts, jitter))
     return Decision(period.is_over and crashed.began_after_retry_time, delay)

@@ -1,158 +1,124 @@
-"""The work that a consumer does beside its handlers, so that messages recover sooner from a crash or a timeout."""
+"""The default runner: runs a batch on the calling thread, while another thread watches the time.
 
-import math
+A handler that hangs keeps the invocation from returning, and Lambda's own timeout would leave no record of the attempt.
+So the watching thread reports the timeout just before that. It also shortens the messages' visibility timeout, so that
+the handler doesn't have to wait for SQS::
+
+    The calling thread                  The watching thread
+    works through the groups            shortens the visibility timeout
+    ...                                 waits for the calling thread
+    ...                                 calls `Batch.time_out`, if the time is up first
+    waits for the watching thread
+"""
+
 import os
 import threading
 import time
-from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextvars import copy_context
-from functools import partial
-from typing import Any, Final
+from typing import Final
 
-from claim_check.messages.delivery import Delivery, MessageQueue, VisibilityChange, is_fifo
+from claim_check.consume.batch import Batch
+from claim_check.consume.visibility import Visibility
 from claim_check.per_process import PerProcess
-from claim_check.spec.limits import LEASE_SLACK_SECONDS, SQS_MAX_BATCH_ENTRIES
 
-MUCH_LONGER: Final = 2
-"""A message's visibility timeout is shortened only if the queue's timeout is over this many times what's needed."""
-
-QUICK_SECONDS: Final = 0.05
-"""A batch that finishes within this time skips the SQS call to shorten visibility, which would take about as long.
-
-That's only on a standard queue, if the previous batch was as quick, and all the messages are first deliveries.
-"""
-
-_TICK_SECONDS: Final = 0.05  # the longest that a handler runs before its watcher starts
-_MAX_WATCHERS: Final = 1000  # Lambda needs two threads, but an application can call `handle` on many
-
-
-class ShortVisibility:
-    """Makes messages return soon after a crash, instead of after the queue's timeout of ``queue_seconds``."""
-
-    def __init__(self, queue: MessageQueue, queue_url: str, *, queue_seconds: int) -> None:
-        self._queue = queue
-        self._queue_url = queue_url
-        self._fifo = is_fifo(queue_url)
-        self._queue_seconds = queue_seconds
-        self._last_batch_was_quick = False
-
-    def note_batch(self, seconds: float) -> None:
-        self._last_batch_was_quick = seconds < QUICK_SECONDS
-
-    def is_due_at_once(self, deliveries: Sequence[Delivery], seconds: float) -> bool:
-        return self._timeout_for(deliveries, seconds) is not None and not self._is_likely_quick(deliveries)
-
-    def shorten(
-        self, deliveries: Sequence[Delivery], seconds: float, running: Sequence[Future[Any]], elapsed: float = 0.0
-    ) -> None:
-        """Shorten the messages' visibility timeout to fit an invocation of ``seconds``.
-
-        The handlers are ``running`` meanwhile. The batch waits for this call on purpose. Otherwise, it could overwrite
-        the retry delays that `Consumer._finish` sets, or still be unfinished when Lambda freezes the process.
-        """
-        timeout = self._timeout_for(deliveries, seconds)
-        if timeout is None:
-            return
-        if self._is_likely_quick(deliveries):
-            done, late = wait(running, timeout=max(0.0, QUICK_SECONDS - elapsed))
-            if not late and not any(future.exception() or future.result() for future in done):
-                return  # every group has already ended, with no error and no message set aside
-        changes = [VisibilityChange(delivery.receipt_handle, timeout) for delivery in deliveries]
-        self._queue.change_visibility(self._queue_url, changes)
-
-    def _timeout_for(self, deliveries: Sequence[Delivery], remaining_seconds: float) -> int | None:
-        """Return the timeout that fits this invocation, or None if it would gain little or take several SQS calls."""
-        seconds = math.ceil(max(0.0, remaining_seconds)) + LEASE_SLACK_SECONDS
-        is_worthwhile = len(deliveries) <= SQS_MAX_BATCH_ENTRIES and self._queue_seconds > MUCH_LONGER * seconds
-        return seconds if is_worthwhile else None
-
-    def _is_likely_quick(self, deliveries: Sequence[Delivery]) -> bool:
-        """Return whether to postpone the call that shortens the visibility timeout by `QUICK_SECONDS`.
-
-        If the process dies in that time, the messages come back after the queue's own timeout, 18 minutes by default.
-        """
-        first_deliveries = all(delivery.receive_count == 1 and not delivery.sent_back for delivery in deliveries)
-        return self._last_batch_was_quick and first_deliveries and not self._fifo
+_TICK_SECONDS: Final = 0.05  # the longest that a handler runs before its watch starts
+_MAX_THREADS: Final = 1000  # Lambda needs two, but an application can call `Consumer.handle` on many
 
 
 class Watcher:
-    """Watches the time from another thread, because Lambda's own timeout would leave no record of the attempt."""
+    """Runs the batches of a consumer that takes one message at a time."""
 
-    def __init__(self, visibility: ShortVisibility) -> None:
+    def __init__(self, visibility: Visibility) -> None:
         self._visibility = visibility
         self._threads = PerProcess(_Threads)  # starts afresh after a fork
 
-    def call[Result](
-        self,
-        run: Callable[[], None],
-        time_out: Callable[[], Result | None],
-        deliveries: Sequence[Delivery],
-        seconds: float,
-        *,
-        give_up_at: float,
-    ) -> Result | None:
-        """Call ``run``, while another thread shortens the visibility timeout, and calls ``time_out`` at ``give_up_at``.
+    def run(self, batch: Batch) -> None:
+        """Work through the groups in sequence, and then through those that were set aside."""
+        if not batch.groups:
+            return
+        is_only_message = len(batch.deliveries) == 1  # as usual, but a deployment can briefly deliver more
+        with _Watch(batch, self._visibility, self._threads.get()):
+            set_aside = [batch.work_through(group, alone=is_only_message) for group in batch.groups]
+            for group in filter(None, set_aside):
+                batch.work_through(group, alone=True)
 
-        This returns only once both threads are done, with the result of ``time_out``, or None if it wasn't called.
-        """
-        began = time.monotonic()
-        ended: Future[None] = Future()  # tells the other thread that `run` is over
-        process = os.getpid()
 
-        def watch() -> Result | None:
-            self._visibility.shorten(deliveries, seconds, [ended], time.monotonic() - began)
-            return None if wait([ended], timeout=max(0.0, give_up_at - time.monotonic())).done else time_out()
+class _Watch:
+    """A ``with`` block during which another thread watches a batch.
 
-        def join() -> Result | None:
-            if os.getpid() != process:  # a child that the handler forked has no watcher
-                return None
-            if watching := threads.finish(watcher):
-                return watching.result()
-            return watcher() if ended.exception() else None  # the process is ending, so shorten the visibility now
+    The block ends only once that thread is done. So if a handler returns while its timeout is being reported, the two
+    threads can't both finish the batch.
+    """
 
-        in_context: Callable[..., Result | None] = copy_context().run
-        watcher = partial(in_context, watch)
-        threads = self._threads.get()
-        threads.start(watcher, at_once=self._visibility.is_due_at_once(deliveries, seconds))
-        try:
-            run()
-        except BaseException as error:
-            ended.set_exception(error)
-            join()
-            raise
-        ended.set_result(None)
-        return join()
+    def __init__(self, batch: Batch, visibility: Visibility, threads: _Threads) -> None:
+        self._batch = batch
+        self._visibility = visibility
+        self._threads = threads
+        self._give_up_at = batch.give_up_at()
+        self._began = time.monotonic()
+        self._block: Future[None] = Future()  # tells the watching thread when and how the block has ended
+        self._process = os.getpid()
+        self._context = copy_context()
+
+    def __enter__(self) -> None:
+        at_once = self._visibility.shortens_at_once(self._batch.deliveries, self._batch.seconds)
+        self._threads.start(self, at_once=at_once)
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if error is None:
+            self._block.set_result(None)
+        else:
+            self._block.set_exception(error)
+        if os.getpid() != self._process:  # a child that the handler forked has no watching thread
+            return
+        has_run = self._threads.cancel_or_join(self)
+        if error is not None and not has_run:  # the process is ending, so shorten the visibility timeout now
+            self.run()
+
+    def run(self) -> None:
+        """Do the watching thread's work, with the calling thread's context variables."""
+        self._context.run(self._watch)
+
+    def _watch(self) -> None:
+        batch = self._batch
+        self._visibility.shorten(batch.deliveries, batch.seconds, [self._block], time.monotonic() - self._began)
+        if wait([self._block], timeout=max(0.0, self._give_up_at - time.monotonic())).not_done:
+            batch.time_out()
 
 
 class _Threads:
-    """The watchers' threads. They start at the next *tick* of a timer, so a quick message never pays to wake one.
+    """The watching threads. A watch starts at the next *tick* of a timer, so a quick message never pays to wake one.
 
-    A tick that's pending when Lambda freezes the process does no harm: it serves the next invocation, or finds no call.
+    A tick that's pending when Lambda freezes the process does no harm: it serves the next invocation, or finds no work.
     """
 
     def __init__(self) -> None:
-        self._pool = ThreadPoolExecutor(max_workers=_MAX_WATCHERS, thread_name_prefix="watcher")
+        self._pool = ThreadPoolExecutor(max_workers=_MAX_THREADS, thread_name_prefix="watcher")
         self._lock = threading.Lock()
-        self._calls: dict[Callable[[], Any], Future[Any] | None] = {}
+        self._watches: dict[_Watch, Future[None] | None] = {}  # the future is None until the watch starts
         self._is_ticking = False
 
-    def start(self, watch: Callable[[], Any], *, at_once: bool) -> None:
-        """Call ``watch`` on another thread, at once or at the next tick."""
+    def start(self, watch: _Watch, *, at_once: bool) -> None:
+        """Run a watch on another thread, at once or at the next tick."""
         with self._lock:
-            self._calls[watch] = self._pool.submit(watch) if at_once else None
+            self._watches[watch] = self._pool.submit(watch.run) if at_once else None
             if not (at_once or self._is_ticking):
                 self._pool.submit(self._tick)
                 self._is_ticking = True
 
-    def finish[Result](self, watch: Callable[[], Result]) -> Future[Result] | None:
-        """Return the call of ``watch``, or None if it hasn't started. It then never will."""
+    def cancel_or_join(self, watch: _Watch) -> bool:
+        """Cancel a watch that hasn't started, or else wait for it, and raise its error. Return whether it has run."""
         with self._lock:
-            return self._calls.pop(watch)
+            future = self._watches.pop(watch)
+        if future is None:
+            return False
+        future.result()
+        return True
 
     def _tick(self) -> None:
         threading.Event().wait(_TICK_SECONDS)  # in real time, even if an application's test has replaced `time.sleep`
         with self._lock:
             self._is_ticking = False
-            for watch, call in self._calls.items():
-                self._calls[watch] = call or self._pool.submit(watch)
+            for watch, future in self._watches.items():
+                self._watches[watch] = future or self._pool.submit(watch.run)

@@ -9,14 +9,14 @@ from claim_check.aws.regions import region_of
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients, shared
 from claim_check.aws.sqs import queue_at
-from claim_check.consume.batch import Consumer
 from claim_check.consume.brief_failures import FailureCounter
+from claim_check.consume.consumer import Consumer
 from claim_check.consume.dead_lettering import DeadLetterSender
 from claim_check.consume.outcomes import MessageProcessor
 from claim_check.consume.processor import Processor
 from claim_check.handler.loading import load
 from claim_check.handler.signatures import Handler
-from claim_check.inbox import UNLIMITED_ATTEMPTS, Inbox
+from claim_check.inbox import Inbox
 from claim_check.inbox_stores import inbox_table
 from claim_check.messages.delivery import QueueLimits
 from claim_check.messages.envelope import Envelope
@@ -63,7 +63,7 @@ def consumer(
         table,
         consumer=settings.consumer,
         ttl_seconds=settings.inbox_ttl_seconds,
-        max_attempts=settings.max_attempts if dead_lettering else UNLIMITED_ATTEMPTS,
+        has_dlq=dead_lettering is not None,
         keep_messages=settings.keep_messages,
         runtime=runtime,
     )

@@ -166,10 +166,12 @@ class RepeatedUploads:
         try:
             return self._judge(reading, event, log)
         except _Busy as busy:
+            log.deferral("another delivery holds the lease on its file")
             return Outcome(Metric.DEFERRED, hide_seconds=seconds_until(busy.until, now=self._runtime.now()))
         except UnsupportedVersion as error:
             return replace(reading, error=error)
         except LostLease:
+            log.deferral("its inbox row has just changed, and must be compared again")
             return Outcome(Metric.DEFERRED, hide_seconds=1)
         except Unavailable as error:
             log.failure(Reason(ErrorCode.UNAVAILABLE, str(error)))

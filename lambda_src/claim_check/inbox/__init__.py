@@ -61,7 +61,7 @@ writes, and `InboxRow` says what a row means. For what a crash leaves behind at 
 docs/internals/protocol.md#failure-windows.
 """
 
-from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge, may_take
+from claim_check.inbox.gate import Verdict, judge, may_take
 from claim_check.inbox.kept_messages import KEPT_MESSAGE_BYTES
 from claim_check.inbox.rows import (
     ERASED,
@@ -82,7 +82,7 @@ from claim_check.inbox.store import (
     WriteRefused,
     taken,
 )
-from claim_check.inbox.transitions import Inbox, Lease, NotTaken
+from claim_check.inbox.transitions import FailResult, Inbox, Lease, NotTaken
 
 __all__ = [
     "ERASED",
@@ -90,7 +90,7 @@ __all__ = [
     "PAUSED",
     "RERUN",
     "SKIPPED",
-    "UNLIMITED_ATTEMPTS",
+    "FailResult",
     "Guard",
     "Inbox",
     "InboxReader",

@@ -9,11 +9,8 @@ Both compare the stored inbox ``row`` with ``wanted``, the row that the delivery
 """
 
 from enum import Enum, auto
-from typing import Final
 
 from claim_check.inbox.rows import InboxRow
-
-UNLIMITED_ATTEMPTS: Final = 1_000_000_000  # a number, so that the databases can compare with it
 
 
 def may_take(  # noqa: PLR0911 - one return for each case of the protocol

@@ -27,11 +27,12 @@ import hashlib
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from functools import partial
 from typing import Any, Final
 
 from claim_check.errors import ErrorCode, LostLease, Unavailable
-from claim_check.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
+from claim_check.inbox.gate import Verdict, judge
 from claim_check.inbox.kept_messages import encode_copy, shorten
 from claim_check.inbox.rejections import Rejections
 from claim_check.inbox.rows import NEVER, PAUSED, InboxRow, Position
@@ -47,6 +48,8 @@ lazy from claim_check.inbox.former_keys import stored_tenant, under_former_key
 lazy from claim_check.sharing.turns import TryLock
 
 _CLIENT_TOKEN_LENGTH: Final = 32
+
+_ANY_NUMBER_OF_ATTEMPTS: Final = 1_000_000_000  # the databases' conditions need a number to compare with
 
 _RETRY_GATE_FROM_RECEIVE: Final = 5  # from this receive on, the next delivery could be minutes away, so retry in place
 _GATE_RETRY: Final = Retry(attempts=3, budget=5.0)
@@ -70,6 +73,15 @@ class NotTaken:
     row: InboxRow
 
 
+class FailResult(Enum):
+    """What `Inbox.fail` found."""
+
+    RECORDED = auto()
+    """The row has the failure, and the lease is released."""
+    ALREADY_COMMITTED = auto()
+    """The attempt didn't fail after all: its commit succeeded, and only the response was lost."""
+
+
 class Inbox:
     """One consumer's inbox. ``table`` makes the writes, in DynamoDB or PostgreSQL.
 
@@ -78,7 +90,7 @@ class Inbox:
 
     Rows are kept for ``ttl_seconds`` after their last change. A row's ``last_code`` and ``last_message`` are the last
     error's code and text. Its ``message`` is unrelated: with ``keep_messages``, that's a copy of the SQS message, which
-    an operator can send again. A consumer without a DLQ passes `UNLIMITED_ATTEMPTS` as ``max_attempts``.
+    an operator can send again. If the consumer has no DLQ, the row of a failing message has such a copy too.
     """
 
     def __init__(
@@ -87,19 +99,21 @@ class Inbox:
         *,
         consumer: str,
         ttl_seconds: int,
-        max_attempts: int = DEFAULT_MAX_ATTEMPTS,
+        has_dlq: bool = True,
         keep_messages: bool = True,
         runtime: Runtime = Runtime(),
     ) -> None:
         self._table = table
         self._consumer = consumer
+        self._has_dlq = has_dlq
         self._keep_messages = keep_messages
         self._runtime = runtime
         self.ttl_seconds = ttl_seconds
-        self.max_attempts = max_attempts
         self.rejections = Rejections(  # records invalid messages, for a consumer without a DLQ
             table=table, consumer=consumer, ttl_seconds=ttl_seconds, keep_messages=keep_messages, runtime=runtime
         )
+
+    # --- The gate -----------------------------------------------------------------------------------------------------
 
     def gate(
         self,
@@ -107,7 +121,7 @@ class Inbox:
         delivery: Delivery,
         *,
         lease_seconds: float,
-        limits_attempts: bool = True,  # if false, the caller decides when to give up
+        max_attempts: int | None = DEFAULT_MAX_ATTEMPTS,  # if None, the caller decides when to give up
         expires: bool = True,  # if false, the row is kept forever
     ) -> Lease | NotTaken:
         """Take the lease on an event and count an attempt, or return why that isn't possible.
@@ -119,42 +133,73 @@ class Inbox:
         """
         now = self._runtime.now()
         wanted = self._wanted(envelope, delivery, now=now, lease_until=now + lease_seconds, expires=expires)
-        max_attempts = self.max_attempts if limits_attempts else UNLIMITED_ATTEMPTS
-        take = partial(self._table.take, wanted, now=now, max_attempts=max_attempts)
+        limit = _ANY_NUMBER_OF_ATTEMPTS if max_attempts is None else max_attempts
+        take = partial(self._table.take, wanted, now=now, max_attempts=limit)
         reply = take() if delivery.receive_count < _RETRY_GATE_FROM_RECEIVE else _GATE_RETRY.call(take, self._runtime)
         row = reply.row
         if row is None:
             raise Unavailable("the inbox row was deleted while the gate was checking it")
+
         if isinstance(reply, Taken):
-            # A load's progress resets the count, so its previous attempt committed a batch, and is no suspect.
-            load_advanced = row.attempts == 1 and row.position.loops > 0
-            crashed = (reply.interrupted and not load_advanced) or row.last_code == ErrorCode.HANDLER_CRASHED
-            lease = Lease(row, possibly_crashing=crashed, interrupted=reply.interrupted)
-            return self._with_copy(lease, envelope, delivery)  # does nothing if the consumer has a DLQ
-        if error := row.version_error:
+            lease = Lease(row, possibly_crashing=_may_have_crashed(reply), interrupted=reply.interrupted)
+        elif error := row.version_error:
             raise error
-        if _is_own_write(row, wanted.owner, "IN_PROGRESS"):  # our write succeeded, but its response was lost
+        elif _is_own_write(row, wanted.owner, "IN_PROGRESS"):  # our write succeeded, but its response was lost
             lease = Lease(row, possibly_crashing=row.attempts > 1)  # the previous state is unknown
-            return self._with_copy(lease, envelope, delivery)
-        verdict = judge(row, wanted, now=now, max_attempts=max_attempts)
+        else:
+            verdict = judge(row, wanted, now=now, max_attempts=limit)
+            return self._not_taken(verdict, row, wanted, envelope, delivery)
+
+        needs_copy = self._keep_messages and not self._has_dlq
+        return self._with_copy(lease, envelope, delivery) if needs_copy else lease
+
+    def _not_taken(
+        self, verdict: Verdict, row: InboxRow, wanted: InboxRow, envelope: Envelope, delivery: Delivery
+    ) -> NotTaken:
+        """Build the gate's result. A duplicate may renew the row, and a conflict may turn out to be a duplicate."""
         if verdict in {Verdict.DUPLICATE, Verdict.CONFLICT}:
             duplicates = Duplicates(self._table, ttl_seconds=self.ttl_seconds, keep_messages=self._keep_messages)
             if verdict is Verdict.DUPLICATE:
                 duplicates.keep_row(row, wanted, envelope, delivery)  # extends its life, if this message is newer
             elif duplicates.is_obsolete(row, wanted, delivery):  # an operator has replaced this message's payload
-                verdict = Verdict.DUPLICATE
+                return NotTaken(Verdict.DUPLICATE, row)
         return NotTaken(verdict, row)
+
+    def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
+        """Have the row keep a copy of a message that can block its FIFO group, because there's no DLQ to move it to.
+
+        A first attempt saves the copy only if it fails, so success costs nothing extra. A retry saves the copy before
+        the handler runs, in case the handler crashes. It can't rely on an earlier copy, because the gate overwrites it.
+        """
+        row = lease.row
+        copy = partial(encode_copy, envelope, delivery)
+        if row.attempts > 1 or lease.possibly_crashing:
+            row = replace(row, message=copy())
+            with suppress(Unavailable):  # the attempt doesn't need the copy, and its next write detects a lost lease
+                self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
+        return replace(lease, row=row, copy=copy)
+
+    # --- An attempt: its transaction, and its commit or failure -------------------------------------------------------
 
     def transaction(self, deadline: Deadline, end_reading: Callable[[], None]) -> AbstractContextManager[Any]:
         """Open the handler's ``tx``. It calls ``end_reading`` to finish the download before it locks anything."""
         return self._table.transaction(deadline, end_reading)
 
+    def turn_lock(self) -> TryLock | None:
+        """Return the lock that makes conflicting messages take turns across processes, if the database has one."""
+        try_lock = self._table.try_turn_lock
+        return None if try_lock is None else partial(try_lock, self._consumer)
+
+    def kept_message(self, envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
+        """Shorten a message for its completed row. Return None if it isn't to be kept, or can't be."""
+        return shorten(envelope, row.kept_message, delivery) if self._keep_messages else None
+
     def complete(
         self, lease: Lease, writes: Any, *, at: float, kept_message: str | None = None, number: int = 1
-    ) -> int | None:
+    ) -> WriteRefused | None:
         """Commit the handler's ``writes`` and the ``COMPLETED`` row in one transaction, unless the lease was lost.
 
-        Return None on success, or the index of a write that the database rejected. To repeat a commit, pass the same
+        Return None on success, or `WriteRefused` if the database rejected a write. To repeat a commit, pass the same
         arguments, including the time ``at``: DynamoDB recognizes a repeat by its *client token*, and requires it to be
         identical. If the handler is called again, its commit needs the next ``number``, which changes that token.
 
@@ -176,26 +221,26 @@ class Inbox:
         if number > 1:
             client_token = hashlib.sha256(f"{client_token}/{number}".encode()).hexdigest()[:_CLIENT_TOKEN_LENGTH]
         result = self._commit(lease, row, writes, client_token)
-        return result if isinstance(result, int) else None
+        return result if isinstance(result, WriteRefused) else None
 
-    def _commit(self, lease: Lease, row: InboxRow, writes: Any, client_token: str) -> InboxRow | int:
-        """Commit ``row`` and ``writes`` under a lease. Return the stored row, or the index of a rejected write."""
+    def _commit(self, lease: Lease, row: InboxRow, writes: Any, client_token: str) -> InboxRow | WriteRefused:
+        """Commit ``row`` and ``writes`` under a lease, and return the stored row."""
         guard = Guard.of(lease.row, "IN_PROGRESS")  # it ignores the time, so an expired lease can still commit
         refused = self._table.complete(row, guard=guard, writes=writes, token=client_token)
         if refused is None:
             return row
         if isinstance(refused, WriteRefused):
-            return refused.index
+            return refused
         if refused.row is not None and _is_own_write(refused.row, row.owner, row.state):
             return refused.row  # an earlier request committed it
         raise LostLease("another worker has taken this message over; nothing was committed")
 
     def fail(
         self, lease: Lease, *, code: str, text: str | None, refund: bool, failing_since: float | None = None
-    ) -> bool:
+    ) -> FailResult:
         """Record a failed attempt's error ``code`` and ``text``, and release the lease.
 
-        With ``refund``, the attempt doesn't count. Return True if it turns out to have committed after all.
+        With ``refund``, the attempt doesn't count.
         """
         attempts = max(0, lease.row.attempts - 1) if refund else lease.row.attempts
         row = self._changed(
@@ -207,7 +252,7 @@ class Inbox:
             row = replace(row, first_seen_at=failing_since)
         refused = self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
         if refused is None:
-            return False
+            return FailResult.RECORDED
         stored = refused.row
         if stored is None or _token_of(stored) != _token_of(row):
             raise LostLease("another worker has taken this message over; the failure was not recorded")
@@ -215,7 +260,7 @@ class Inbox:
             # Try again from that row. Progress ends a series of failures, so `failing_since` no longer applies.
             advanced = Lease(stored, possibly_crashing=False, copy=lease.copy)
             return self.fail(advanced, code=code, text=text, refund=refund)
-        return stored.state == "COMPLETED"
+        return FailResult.ALREADY_COMMITTED if stored.state == "COMPLETED" else FailResult.RECORDED
 
     # --- Longer work: a worker renews its lease, and a load commits a large payload in batches ------------------------
 
@@ -229,8 +274,8 @@ class Inbox:
             return lease
         raise LostLease("another worker has taken this message over; its lease cannot be extended")
 
-    def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:
-        """Commit one batch of a load with its new position. Return the new lease, or the index of a rejected write.
+    def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | WriteRefused:
+        """Commit one batch of a load with its new position, and return the new lease.
 
         The *position* says how many items are committed. It's appended to the row's token and fingerprint, so a
         repeated or delayed write fails its guard, and can't apply a batch twice or move the position back.
@@ -246,7 +291,9 @@ class Inbox:
             last_message=None,
         )
         result = self._commit(lease, row, writes, self._runtime.new_id())
-        return result if isinstance(result, int) else Lease(result, possibly_crashing=False, copy=lease.copy)
+        if isinstance(result, WriteRefused):
+            return result
+        return Lease(result, possibly_crashing=False, copy=lease.copy)
 
     # --- Dead-lettering: mark the row, send a copy to the DLQ, and mark the row again ---------------------------------
 
@@ -380,30 +427,12 @@ class Inbox:
         if refused is not None and not _is_own_write(refused.row, row.owner, row.state):
             raise LostLease("another worker has taken this message over")
 
-    def kept_message(self, envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
-        """Shorten a message for its completed row. Return None if it isn't to be kept, or can't be."""
-        return shorten(envelope, row.kept_message, delivery) if self._keep_messages else None
 
-    def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
-        """Have the row keep a copy of a message that can block its FIFO group, because its attempts are unlimited.
-
-        A first attempt saves the copy only if it fails, so success costs nothing extra. A retry saves the copy before
-        the handler runs, in case the handler crashes. It can't rely on an earlier copy, because the gate overwrites it.
-        """
-        if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
-            return lease
-        row = lease.row
-        copy = partial(encode_copy, envelope, delivery)
-        if row.attempts > 1 or lease.possibly_crashing:
-            row = replace(row, message=copy())
-            with suppress(Unavailable):  # the attempt doesn't need the copy, and its next write detects a lost lease
-                self._table.replace(row, guard=Guard.of(row, "IN_PROGRESS"))
-        return replace(lease, row=row, copy=copy)
-
-    def turn_lock(self) -> TryLock | None:
-        """Return the lock that makes conflicting messages take turns across processes, if the database has one."""
-        try_lock = self._table.try_turn_lock
-        return None if try_lock is None else partial(try_lock, self._consumer)
+def _may_have_crashed(taken: Taken) -> bool:
+    """Whether an earlier attempt may have crashed its process. One that committed a batch of a load is no suspect."""
+    row = taken.row
+    load_advanced = row.attempts == 1 and row.position.loops > 0  # a committed batch resets the count
+    return (taken.interrupted and not load_advanced) or row.last_code == ErrorCode.HANDLER_CRASHED
 
 
 def _is_own_write(row: InboxRow | None, owner: str, state: str) -> bool:

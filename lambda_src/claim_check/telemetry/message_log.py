@@ -76,6 +76,10 @@ class MessageLog:
     def step(self, text: str) -> None:
         self.telemetry.log("debug", text, **self.fields)
 
+    def deferral(self, why: str) -> None:
+        """Say in the debug log why the message is put off without an attempt."""
+        self.step(f"deferred: {why}")
+
     def note(self, text: str) -> None:
         self.telemetry.log("info", text, **self.fields)
 

@@ -21,7 +21,7 @@ from types import BuiltinMethodType, MethodType
 from typing import Any, Final
 from uuid import uuid4
 
-from claim_check.consume.batch import Consumer
+from claim_check.consume.consumer import Consumer
 from claim_check.consume.outcomes import DEFERRED_BRIEFLY, Outcome
 from claim_check.errors import WAITING, ErrorCode, InvalidSetting
 from claim_check.handler.signatures import Handler

@@ -17,7 +17,7 @@ from typing import Any
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
-from claim_check.consume.batch import Consumer
+from claim_check.consume.consumer import Consumer
 from claim_check.consume.dead_lettering import DeadLetterSender
 from claim_check.consume.processor import Processor
 from claim_check.dynamodb.inbox import DynamoDbInbox

@@ -16,7 +16,7 @@ from pathlib import Path
 from unittest import mock
 
 from claim_check import PermanentError, Table
-from claim_check.consume.watcher import ShortVisibility
+from claim_check.consume.visibility import Visibility
 from claim_check.settings import ConsumerSettings
 from tests.support.benchmark_code import FORK, TABLE, WORKLOADS, Setting, Stand, Workload, child, run
 from tests.support.waiting import wait_until
@@ -118,13 +118,13 @@ def drain(handler, *, messages, processes, timeout=60, **settings):
 
 
 def _recording_shortened_messages():
-    shorten = ShortVisibility.shorten
+    shorten = Visibility.shorten
 
     def shorten_and_record(visibility, deliveries, *arguments):
         shorten(visibility, deliveries, *arguments)
         _shortened.update(int(delivery.sqs_message_id) for delivery in deliveries)
 
-    return mock.patch.object(ShortVisibility, "shorten", shorten_and_record)
+    return mock.patch.object(Visibility, "shorten", shorten_and_record)
 
 
 def drain_here(handler, messages, processes, seconds, log):

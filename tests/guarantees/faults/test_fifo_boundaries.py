@@ -320,7 +320,7 @@ class Run:
 
 def shorten_before_the_gates(consumer: Any) -> None:
     """Boundaries are found by their indexes, so the call that runs beside the handlers needs a fixed place."""
-    shorten, run_group = consumer._visibility.shorten, consumer._work_through
+    shorten, run_group = consumer._visibility.shorten, consumer._runner._work_through
     returned = threading.Event()
 
     def shorten_first(*arguments: object) -> None:
@@ -333,7 +333,7 @@ def shorten_before_the_gates(consumer: Any) -> None:
         assert returned.wait(10)
         return run_group(*arguments, **options)
 
-    consumer._visibility.shorten, consumer._work_through = shorten_first, run_afterwards
+    consumer._visibility.shorten, consumer._runner._work_through = shorten_first, run_afterwards
 
 
 def start(path: str) -> Run:

@@ -63,7 +63,7 @@ def test_consumer_changes_visibility_with_the_unmodified_sqs_receipt_handle(pipe
     delivery = from_api(message, queue="q")
     consumer = pipeline.consumer()
     change = VisibilityChange(delivery.receipt_handle, 30)
-    assert consumer._queue.change_visibility(pipeline.queue_url, [change]) == []
+    assert consumer._visibility._queue.change_visibility(pipeline.queue_url, [change]) == []
 
 
 def test_arguments_are_not_mutated(pipeline: Pipeline) -> None:

@@ -34,8 +34,6 @@ class Hangs:
         function.time_out()
 
     def _wait(self, futures, timeout):
-        if timeout <= watcher.QUICK_SECONDS:
-            return wait(futures, timeout)
         (handler,) = futures
         wait([handler, self._hanging], timeout, FIRST_COMPLETED)
         if self._hanging.done():

@@ -151,7 +151,7 @@ def imported_by(statement: str) -> set[str]:
 # Regression test for awslabs/amazon-sqs-python-extended-client-lib#27: importing must have no side effects.
 def test_importing_the_library_imports_neither_boto3_nor_powertools() -> None:
     modules = imported_by("from claim_check import *")
-    assert "claim_check.consume.batch" in modules
+    assert "claim_check.consume.consumer" in modules
     assert not modules & {"boto3", "botocore", "aws_lambda_powertools", "urllib3", "aws_cdk"}
 
 
@@ -171,7 +171,7 @@ def test_tracing_is_not_imported_unless_opentelemetry_is_in_use() -> None:
         "from claim_check.testing import run\n"
         "run(lambda message, tx: None, b'content')"
     )
-    assert "claim_check.consume.batch" in modules
+    assert "claim_check.consume.consumer" in modules
     assert not modules & {"opentelemetry", "claim_check.telemetry.tracing"}
 
 

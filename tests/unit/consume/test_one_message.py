@@ -21,7 +21,7 @@ from claim_check.testing import run, run_batch, run_ingest, run_uploads
 from tests.support.harness import Fakes, documents
 from tests.support.ingest_world import DLQ, SETTINGS, IngestWorld
 from tests.support.serial_executor import HereAndNow
-from tests.support.worker_world import PATIENCE_SECONDS, Gate, run_out_of_time, wait_for
+from tests.support.worker_world import PATIENCE_SECONDS, Gate, give_up_at_once, run_out_of_time, wait_for
 
 
 @pytest.mark.parametrize("fifo", [False, True])
@@ -92,7 +92,7 @@ def test_visibility_is_shortened_while_the_handler_runs_and_before_the_retry_del
 
 
 def test_a_quick_message_after_a_quick_one_makes_no_visibility_call(monkeypatch):
-    monkeypatch.setattr("claim_check.consume.watcher.QUICK_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("claim_check.consume.visibility.QUICK_SECONDS", PATIENCE_SECONDS)
     world = Fakes()
     consumer = world.consumer(one_message=True, visibility_seconds=1080)
     for _ in range(3):
@@ -133,7 +133,7 @@ def test_the_visibility_of_an_unexpectedly_slow_message_is_shortened_while_it_ru
 
 @pytest.mark.parametrize("one_message", [True, False])
 def test_an_exit_after_a_quick_message_logs_its_line_and_shortens_the_visibility(monkeypatch, one_message):
-    monkeypatch.setattr("claim_check.consume.watcher.QUICK_SECONDS", PATIENCE_SECONDS)
+    monkeypatch.setattr("claim_check.consume.visibility.QUICK_SECONDS", PATIENCE_SECONDS)
     world = Fakes()
     exits = lambda message, _: message.message_id == "event-1" or sys.exit("canary")  # noqa: E731 - one line
     consumer = world.consumer(exits, one_message=one_message, visibility_seconds=1080)
@@ -188,7 +188,7 @@ class Hang:
         self._then(*arguments)
 
     def watched(self, consumer):
-        consumer._give_up_at = lambda _: 0
+        give_up_at_once(consumer)
         consumer._visibility.shorten = lambda *_: self._has_begun.wait(PATIENCE_SECONDS)
         return consumer
 
@@ -457,7 +457,7 @@ class Overdue:
         documents(message, tx)
 
     def wait(self, calls, timeout):
-        if calls is not self.consumer._pool._overdue.get():
+        if calls is not self.consumer._runner._overdue.get():
             return futures.wait(calls, timeout)
         self.steps.append(f"wait {timeout:g} s")
         self.world.clock.advance(self.seconds)
@@ -494,6 +494,7 @@ def test_after_a_long_wait_the_message_gets_an_invocation_of_its_own(monkeypatch
     world = overdue.world
     sent = world.send()
     assert bool(world.deliver(overdue.consumer, remaining=60)) == is_postponed
+    assert ("deferred: its batch had no time left for it" in world.telemetry.events("debug")) == is_postponed
     world.clock.advance(1)
     world.deliver(overdue.consumer)
     assert (world.effects(sent), world.row(sent).attempts) == (1, 1)

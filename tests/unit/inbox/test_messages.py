@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from claim_check.errors import Conflict, ErrorCode, InvalidEnvelope
-from claim_check.inbox import UNLIMITED_ATTEMPTS, Lease, Position
+from claim_check.inbox import Lease, Position
 from claim_check.inbox.kept_messages import COPY_BYTES, KEPT_MESSAGE_BYTES, TOO_LARGE, encode_copy, shorten
 from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox.rows import ERASED, PAUSED, SKIPPED, WITHDRAWN
@@ -36,7 +36,7 @@ def delivery_of(envelope, **changes):
 
 def blocking_inbox(world, *, keep_messages=True):
     """That of a consumer without a dead-letter queue."""
-    options = {"max_attempts": UNLIMITED_ATTEMPTS, "keep_messages": keep_messages, "runtime": world.clock.runtime()}
+    options = {"has_dlq": False, "keep_messages": keep_messages, "runtime": world.clock.runtime()}
     return InboxRepairs(world.table, consumer=CONSUMER, ttl_seconds=TTL_SECONDS, **options)
 
 

@@ -13,7 +13,7 @@ import pytest
 from claim_check.consume.held_lease import HeldLease
 from claim_check.dynamodb.writes import TableWrite
 from claim_check.errors import ErrorCode, InvalidPayload, LostLease, Unavailable, UnsupportedVersion, WorkerStopped
-from claim_check.inbox import Inbox, InboxRow, Lease, Position, Verdict
+from claim_check.inbox import FailResult, Inbox, InboxRow, Lease, Position, Verdict, WriteRefused
 from claim_check.inbox.kept_messages import encode_copy, shorten
 from claim_check.inbox.repairs import InboxRepairs
 from claim_check.inbox.rows import (
@@ -294,7 +294,7 @@ def test_lease_extensions_stop_on_close_and_resume_after_the_next_batch_commits(
     assert held.advance([], Position(1, 1, "d")) is None
     held.extend(300)
     assert held.until == START + 300
-    assert held.give_back(WorkerStopped()) is False
+    assert held.give_back(WorkerStopped()) is FailResult.RECORDED
     assert world.table.rows[row.key].state == "FAILED"
 
 
@@ -303,7 +303,7 @@ def test_the_in_memory_lease_is_unchanged_when_a_commit_or_a_lease_renewal_is_re
     held = HeldLease(world.inbox(), lease_of(store(world, row)))
     world.table.refuse_write = 0
     write = TableWrite(action="Delete", table="orders", key={"id": "o-1"})
-    assert (held.advance([write], Position(1, 1, "d")), held.lease.row) == (0, row)
+    assert (held.advance([write], Position(1, 1, "d")), held.lease.row) == (WriteRefused(0), row)
     store(world, replace(row, state="COMPLETED"))
     held.extend(500)
     assert held.lease.row == row
@@ -518,13 +518,12 @@ def test_interrupted_dead_lettering_resumes_for_a_message_without_an_event_id(wo
         dead_letter_unclaimed(world)
 
 
-@pytest.mark.parametrize("limits_attempts", [True, False])
-def test_the_gate_enforces_max_attempts_only_if_limits_attempts_is_set(world, limits_attempts):
-    inbox, envelope = world.inbox(), world.envelope()
-    spent = {"key": world.key(envelope), "fingerprint": envelope.fingerprint, "attempts": inbox.max_attempts}
-    store(world, row_of("FAILED", **spent))
-    answer = inbox.gate(envelope, DELIVERY, lease_seconds=30, limits_attempts=limits_attempts)
-    assert isinstance(answer, Lease) is not limits_attempts
+@pytest.mark.parametrize("max_attempts, is_taken", [(3, False), (4, True), (None, True)])
+def test_the_gate_enforces_max_attempts_if_it_is_given(world, max_attempts, is_taken):
+    envelope = world.envelope()
+    store(world, row_of("FAILED", key=world.key(envelope), fingerprint=envelope.fingerprint, attempts=3))
+    answer = world.inbox().gate(envelope, DELIVERY, lease_seconds=30, max_attempts=max_attempts)
+    assert isinstance(answer, Lease) is is_taken
 
 
 def test_finish_dead_lettering_is_idempotent(world):

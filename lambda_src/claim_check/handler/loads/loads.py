@@ -396,7 +396,7 @@ class Loads:
             self._handler_call.unit.check_commit()
             refused = progress.commit(writes, self._position_after(batch))
             if refused is not None:
-                raise unit.error_of_rejected_write(refused)
+                raise unit.error_of_rejected_write(refused.index)
         self._count(batch)
         self._idle_items += -math.inf if call.writes else len(batch)
         size.grow(len(batch), seconds=seconds, capacity=unit.capacity())

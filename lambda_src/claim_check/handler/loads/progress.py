@@ -9,6 +9,7 @@ from claim_check.errors import InvalidPayload, InvalidSetting, WorkerStopped
 from claim_check.handler.call_loop import CallLoop, Paused
 from claim_check.handler.outages import is_interruption
 from claim_check.inbox.rows import Position
+from claim_check.inbox.store import WriteRefused
 from claim_check.runtime import Deadline
 from claim_check.spec.stored_formats import is_of_load
 from claim_check.telemetry.message_log import MessageLog
@@ -51,7 +52,7 @@ class Progress:
         verify: Verifies the payload, and re-raises the error of any read that failed.
         content_id: Returns an ID for the payload's content, once it's verified.
         transaction: Opens another transaction in the inbox's database.
-        advance: Commits writes together with a position. Returns the index of a rejected write, or None.
+        advance: Commits writes together with a position. Returns None, unless a write was refused.
         is_replacement: Whether ``start`` may have been committed from a file that has since been replaced.
         has_failed_before: Whether the previous call failed. If so, a load starts with small batches, to commit as much
             as it can before failing again.
@@ -67,7 +68,7 @@ class Progress:
     verify: Callable[[], None]
     content_id: Callable[[], str]
     transaction: Callable[[], AbstractContextManager[Any]]
-    advance: Callable[[Any, Position], int | None]
+    advance: Callable[[Any, Position], WriteRefused | None]
     is_replacement: bool
     has_failed_before: bool
     committed: Position = field(init=False)
@@ -116,8 +117,8 @@ class Progress:
             return InvalidPayload(_REPLACEMENT_DIFFERS.format(self.start.items))
         return InvalidSetting(text)
 
-    def commit(self, writes: object, position: Position) -> int | None:
-        """Commit writes together with the load's ``position``. Return the index of a rejected write, or None."""
+    def commit(self, writes: object, position: Position) -> WriteRefused | None:
+        """Commit writes together with the load's ``position``. Return None, unless a write was refused."""
         self.verify()
         refused = self.advance(writes, position)
         if refused is None:

@@ -91,7 +91,7 @@ _FILE_ERRORS: Final = frozenset(
 _GIVEN_UP: Final[dict[Status, Outcome]] = {Status.SKIPPED: "skipped", Status.ERASED: "erased"}
 _POLL_SECONDS: Final = 1.0
 _DERIVED_GENERATION: Final = 1
-"""The key generation that `PayloadReader.derive` uses, which a replacement must not reuse."""
+"""The key generation that `Message.derive` uses, which a replacement must not reuse."""
 
 _OF_POINTERS: Final = FOREIGN_ATTRIBUTES | {ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER}
 """Message attributes to drop, because they would make a consumer parse the new body in another producer's format."""

@@ -31,7 +31,7 @@ def init_report(phase, status, **more):
 OF_LIBRARY = error("InvalidSetting", ("claim_check/handlers.py", "handler"), ("claim_check/handlers.py", "make"))
 OF_IMPORT = error("KeyError", ("entry.py", "<module>"), request_id="")
 OF_BATCH = error(
-    "Unavailable", ("claim_check/handlers.py", "handler"), ("claim_check/consume/batch.py", "handle_lambda")
+    "Unavailable", ("claim_check/handlers.py", "handler"), ("claim_check/consume/consumer.py", "handle_lambda")
 )
 
 
