@@ -23,7 +23,7 @@ Writing (rule 1):
 
 - `json_encoding` writes a document, with the same bytes each time. Start here.
 - `values` converts one value, such as a UUID or a model, to plain types, and runs the next three checks.
-- `model_subclasses` finds a subclass's field that pydantic would drop.
+- `model_subclasses` lists the classes in a model, and finds a subclass's field that pydantic would drop.
 - `unloaded_rows` finds a SQLModel row that lacks a column.
 - `model_sets` finds a set, whose order differs between processes.
 

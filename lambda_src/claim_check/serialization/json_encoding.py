@@ -3,7 +3,7 @@
 import gc
 import json
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from decimal import Decimal
 from enum import Enum
@@ -35,17 +35,12 @@ _LIMIT: Final = (
 
 def encode_json(document: object) -> bytes:
     """Encode a document as compact UTF-8 JSON. Raises `InvalidEvent` if it can't be encoded."""
-    # A model is dumped into as many new dicts as it has parts, and collections among them would triple the time.
-    pauses_collection = hasattr(type(document), "model_dump") and gc.isenabled()
     try:
-        if pauses_collection:
-            gc.disable()
+        if hasattr(type(document), "model_dump"):
+            return without_collection(_encoded_quickly, document).encode()
         return _encoded_quickly(document).encode()
     except TypeError, ValueError, RecursionError, UnsupportedValue:
         pass  # `json` can't write every kind of key or mapping, or say where a bad value is.
-    finally:
-        if pauses_collection:
-            gc.enable()
     try:
         return _encoded(document).encode()
     except UnsupportedValue as error:
@@ -58,6 +53,17 @@ def encode_json(document: object) -> bytes:
         problem = "the document contains itself, or is nested too deeply"
         fix = "refer to such parts by ID"
     raise InvalidEvent("payload", f"cannot be encoded as JSON: {problem}", limit=_LIMIT, fix=fix)
+
+
+def without_collection[*Arguments, Result](work: Callable[[*Arguments], Result], *arguments: *Arguments) -> Result:
+    """Pause the garbage collector for a call that copies a model. Collections among its parts can triple the time."""
+    if not gc.isenabled():
+        return work(*arguments)
+    try:
+        gc.disable()
+        return work(*arguments)
+    finally:
+        gc.enable()
 
 
 def _encoded_quickly(document: object) -> str:

@@ -84,7 +84,7 @@ class Change(NamedTuple):
 
 def changes_between(sent: Any, received: Any) -> Iterable[Change]:
     """Return the innermost values that differ. Computed and excluded fields don't count."""
-    if _are_equal(sent, received):
+    if are_equal(sent, received):
         return ()
     is_generic = bool(getattr(type(sent), "__parameters__", ()))  # only its handler knows the type arguments
     return _changes(Change([], sent, received, None), may_lose_fields=is_generic)
@@ -101,7 +101,7 @@ def _changes(pair: Change, *, may_lose_fields: bool) -> Iterator[Change]:
             return
         parts = _unequal_fields(pair)
     elif (items := _paired_items(sent, received)) is not None:
-        parts = (Change([*steps, step], old, new, field) for step, old, new in items if not _are_equal(old, new))
+        parts = (Change([*steps, step], old, new, field) for step, old, new in items if not are_equal(old, new))
     else:
         yield pair
         return
@@ -125,7 +125,7 @@ def _unequal_fields(pair: Change) -> Iterator[Change]:
     received = _all_fields(pair.received) | _extras(pair.received)
     is_validated = hasattr(pair.sent, "__pydantic_serializer__") and hasattr(pair.received, "__pydantic_serializer__")
     for name, value in sent.items():
-        if name in received and not _are_equal(value, received[name]):
+        if name in received and not are_equal(value, received[name]):
             field = _Field(name, pair.sent, pair.received) if is_validated else pair.field
             steps = pair.steps if _is_root(pair.sent) else [*pair.steps, name]
             yield Change(steps, value, received[name], field)
@@ -178,7 +178,7 @@ def _is_root(model: object) -> bool:
     return getattr(model, "__pydantic_root_model__", False)
 
 
-def _are_equal(first: object, second: object) -> bool:
+def are_equal(first: object, second: object) -> bool:
     try:
         return bool(first == second)
     except ValueError, RecursionError:  # NumPy's arrays have no truth value, and a model can know its parent

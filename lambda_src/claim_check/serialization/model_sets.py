@@ -5,9 +5,10 @@ fields can hold a set that pydantic writes by itself, and most classes have none
 """
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields, is_dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
+from operator import methodcaller
 from typing import Any, Final
 
 from claim_check.serialization.model_schemas import (
@@ -24,35 +25,40 @@ from claim_check.serialization.model_schemas import (
 
 _OPEN_TYPES: Final = frozenset({"set", "frozenset", "any"})
 
+type _Members = Iterable[tuple[object, object]]
+
 
 def path_to_set(value: Any) -> Steps | None:
     """Return the steps to the first set with several elements that pydantic would write, or None if there's none."""
-    if isinstance(value, set | frozenset) and len(value) > 1:
+    kind: type = type(value)
+    if (members_of := _search_for(kind)) is None:
+        return None
+    if issubclass(kind, (set, frozenset)) and len(value) > 1:
         return []
-    for step, member in _members(value):
+    for step, member in members_of(value):
         if type(member) not in SCALARS and (path := path_to_set(member)) is not None:
             return [step if isinstance(step, int) else str(step), *path]
     return None
 
 
-def _members(value: Any) -> Iterable[tuple[object, object]]:
-    if isinstance(value, dict):
-        return value.items()
-    if isinstance(value, list | tuple | set | frozenset | deque):
-        return enumerate(value)
-    kind: type = type(value)
+@lru_cache
+def _search_for(kind: type) -> Callable[[Any], _Members] | None:
+    """Return a function that lists the members of a class's instances, or None if they can't hold a set."""
+    if issubclass(kind, list | tuple | set | frozenset | deque):
+        return enumerate
     if hasattr(kind, "__pydantic_core_schema__"):  # a URL or a secret has a serializer too, but no schema
         names = _names_to_search(kind)
-        if names is None:
-            return ()
-        extras = getattr(value, "__pydantic_extra__", None) or {}
-        return [*((name, getattr(value, name, None)) for name in names), *extras.items()]
-    if is_dataclass(kind):
-        return [(field.name, getattr(value, field.name, None)) for field in fields(kind)]
-    return value.items() if isinstance(value, Mapping) else ()
+        return None if names is None else partial(_attributes, names)
+    if is_dataclass(kind) and not issubclass(kind, dict):
+        return partial(_attributes, [field.name for field in fields(kind)])
+    return methodcaller("items") if issubclass(kind, Mapping) else None
 
 
-@lru_cache
+def _attributes(names: Iterable[str], model: object) -> _Members:
+    extras = getattr(model, "__pydantic_extra__", None) or {}
+    return [(name, getattr(model, name, None)) for name in names] + list(extras.items())
+
+
 def _names_to_search(kind: Any) -> tuple[str, ...] | None:
     """Return the fields of a pydantic class that can hold a set, or None if the class has its own serializer."""
     schema: Schema = kind.__pydantic_core_schema__

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, fields, is_dataclass
 from functools import lru_cache
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from claim_check.serialization.model_schemas import (
     TYPES_WITH_FIELDS,
@@ -60,8 +60,7 @@ def dropped_field(model: Any, dumped: object, mode: str) -> Steps | None:
         return None
     has_subclass = False
     can_dump = True
-    for instances, declared, is_custom in instances_in(model):
-        held = type(instances[0])
+    for held, _, _, declared, is_custom in instances_in(model):
         if "__pydantic_serializer__" in vars(held):
             has_subclass |= not declared.classes.keys().isdisjoint(held.__mro__[1:])
             continue
@@ -104,13 +103,33 @@ def _additional_key(full: Any, dumped: Any) -> Steps | None:
 # --- Searching a model's values ---------------------------------------------------------------------------------------
 
 
-def instances_in(model: Any) -> Iterator[tuple[list[Any], _Field, bool]]:
-    """Yield the instances of each class in a model, their field, and whether the application's code writes them.
+class Found(NamedTuple):
+    """The instances of one model or dataclass in one field.
+
+    Attributes:
+        among: The values that they were found among, of any class.
+        is_custom: Whether the application's code writes them.
+    """
+
+    kind: Any
+    instances: list[Any]
+    among: list[Any]
+    declared: _Field
+    is_custom: bool
+
+
+def classes_in(model: Any) -> list[tuple[type, list[bool]]]:
+    """Return each class in a model, with the places of its instances, for comparing two models."""
+    return [(found.kind, [type(value) is found.kind for value in found.among]) for found in instances_in(model)]
+
+
+def instances_in(model: Any) -> Iterator[Found]:
+    """Yield the instances of each class in a model.
 
     A field's values are searched together, across all items of a list, which is several times as fast as one by one.
     """
     outermost: type = type(model)
-    root = _layout_of(outermost).root
+    root = _layout_of(outermost).root if hasattr(outermost, "__pydantic_core_schema__") else _UNTYPED
     pending: list[tuple[list[Any], _Field, bool]] = [([model], root, has_own_dump(outermost) or root.is_custom)]
     seen: dict[_Field, dict[int, Any]] = {}  # a value with a serializer can refer to its parent
     while pending:
@@ -124,7 +143,7 @@ def instances_in(model: Any) -> Iterator[tuple[list[Any], _Field, bool]]:
             instances = values if len(kinds) == 1 else [value for value in values if type(value) is kind]
             inner = {}
             if is_model:
-                yield instances, declared, is_custom
+                yield Found(kind, instances, values, declared, is_custom)
                 inner = _fields_to_search(kind, declared)
                 if not inner:
                     continue

@@ -122,7 +122,7 @@ def leaves_of(value: object) -> Iterator[Any]:
         value = pending.pop()
         if type(value) in SCALARS:
             yield value
-        elif isinstance(value, list | tuple | set | frozenset | deque):
+        elif isinstance(value, (list, tuple, set, frozenset, deque)):  # a union would be built for each value
             pending.extend(value)
         elif isinstance(value, Mapping):
             pending.extend(value.values())

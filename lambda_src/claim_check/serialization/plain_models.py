@@ -1,7 +1,8 @@
 """Recognizes a pydantic model that can't change when it's read back, so that a large one needn't be.
 
 Everything that's safe is listed, so whatever a new release of pydantic adds is read back. A constraint is safe: it can
-only make reading fail, and a model that can't read its own JSON is sent anyway.
+only make reading fail, and a model that can't read its own JSON is sent anyway. So is an untyped value, which is read
+as exactly the JSON that was written.
 """
 
 from functools import lru_cache
@@ -14,11 +15,8 @@ from claim_check.serialization.models import has_own_dump
 _SAFE_TYPES: Final = frozenset(
     {"none", "bool", "int", "float", "decimal", "str", "literal", "enum", "uuid", "date", "time", "datetime"}
     | {"list", "tuple", "dict", "nullable", "default", "model", "model-fields", "model-field"}
-    | {"definitions", "definition-ref"}
+    | {"any", "definitions", "definition-ref"}
 )
-_CONTENTS: Final = {"list": "items_schema", "dict": "values_schema"}
-"""Without this key, a collection is untyped."""
-
 _SAFE_KEYS: Final = frozenset(
     {"type", "ref", "schema_ref", "definitions", "metadata", "cls", "config", "model_name", "generic_origin", "frozen"}
     | {"schema", "fields", "items_schema", "variadic_item_index", "keys_schema", "values_schema", "root_model"}
@@ -39,11 +37,11 @@ _SAFE_VALUES: Final = (
 
 
 def is_plain(model: Any) -> bool:
-    """Whether a model has only plain fields, and each model in it is exactly of the class that its field declares."""
+    """Whether a model has only plain fields, and each model in it is of the only class that its field declares."""
     kind: type = type(model)
     if not _has_plain_fields(kind):
         return False
-    return all(type(instances[0]) in declared.classes for instances, declared, _ in instances_in(model))
+    return all(found.declared.classes.keys() == {found.kind} for found in instances_in(model))
 
 
 @lru_cache
@@ -60,12 +58,17 @@ def _has_plain_fields(kind: Any) -> bool:
 
 
 def _is_safe(schema: Schema) -> bool:
-    """Whether a schema has no validator, serializer, hook, union, or untyped part of its own."""
-    if schema["type"] not in _SAFE_TYPES or _CONTENTS.get(schema["type"], "type") not in schema:
+    """Whether a schema has no validator, serializer, hook, or union of its own."""
+    if schema["type"] not in _SAFE_TYPES:
         return False
-    if schema["type"] == "dict" and schema.get("keys_schema") != {"type": "str"}:
+    if schema["type"] == "dict" and not _has_safe_keys(schema):
         return False
     return all(key in _SAFE_KEYS or not value for key, value in schema.items())
+
+
+def _has_safe_keys(schema: Schema) -> bool:
+    keys = schema.get("keys_schema")
+    return keys == {"type": "str"} or keys == schema.get("values_schema") == {"type": "any"}
 
 
 def _has_safe_settings(schema: Schema) -> bool:

@@ -1,16 +1,16 @@
 """Rejects a model that would read its own JSON as other classes or values, as when a validator converts units again."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import lru_cache
 
-from claim_check.errors import InvalidEvent
-from claim_check.serialization.json_encoding import encode_json
+from claim_check.serialization.json_encoding import encode_json, without_collection
+from claim_check.serialization.model_subclasses import classes_in
 from claim_check.serialization.models import event_type_of
 from claim_check.serialization.plain_models import is_plain
 from claim_check.serialization.refusals import WrongContent
 from claim_check.serialization.values import shown_path
-lazy from claim_check.serialization.model_changes import Change, changes_between
+lazy from claim_check.serialization.model_changes import Change, are_equal, changes_between
 
 
 def require_round_trip(model: object, payload: bytes) -> None:
@@ -18,7 +18,7 @@ def require_round_trip(model: object, payload: bytes) -> None:
     if is_plain(model):
         return
     try:
-        change = _harmful_change(model, payload)
+        change = without_collection(_harmful_change, model, payload)
     except TimeoutError:  # from the application's own timer
         raise
     except Exception:  # noqa: BLE001 - a validator can raise anything, and a handler that can't parse the payload says so
@@ -49,23 +49,33 @@ def _harmful_change(model: object, payload: bytes) -> Change | None:
     if read is None:
         return None
     received = read(payload)
-    changes = list(changes_between(model, received))
-    if swapped := next((change for change in changes if change.is_of_class), None):
-        return swapped
-    if not changes or (rewritten := _rewritten(received)) == payload:
+    if are_equal(model, received):
         return None
-    if harmful := next((change for change in changes if not change.is_tidying() and change.is_visible()), None):
-        return harmful
-    if rewritten is None:
+    rewritten = _rewritten(received)
+    if rewritten == payload:
+        has_same_classes = classes_in(model) == classes_in(received)  # listing the changes takes much longer
+        return None if has_same_classes else _change_of_class(changes_between(model, received))
+    changes = list(changes_between(model, received))
+    harmful = (change for change in changes if not change.is_tidying() and change.is_visible())
+    if found := _change_of_class(changes) or next(harmful, None):
+        return found
+    if not changes or rewritten is None:
         return None
     # Tidying changes a value only once.
     return next((change for change in changes_between(received, read(rewritten)) if change.is_visible()), None)
 
 
+def _change_of_class(changes: Iterable[Change]) -> Change | None:
+    return next((change for change in changes if change.is_of_class), None)
+
+
 def _rewritten(received: object) -> bytes | None:
-    with suppress(InvalidEvent):  # reading can turn a list into a set
+    try:
         return encode_json(received)
-    return None
+    except TimeoutError:
+        raise
+    except Exception:  # noqa: BLE001 - reading can turn a list into a set, or make a computed field fail
+        return None
 
 
 @lru_cache

@@ -13,8 +13,7 @@ def unloaded_column(model: Any) -> tuple[str, str] | None:
     """
     if "sqlmodel" not in sys.modules or not hasattr(type(model), "__pydantic_core_schema__"):
         return None
-    for rows, _, _ in instances_in(model):
-        kind: Any = type(rows[0])
+    for kind, rows, *_ in instances_in(model):
         if getattr(kind, "model_config", {}).get("table") is True:
             for name, field in kind.model_fields.items():
                 if not field.exclude and not all(name in vars(row) for row in rows):

@@ -12,9 +12,9 @@ from functools import lru_cache
 from typing import Any, Final, Literal
 from uuid import UUID
 
-from claim_check.serialization.model_sets import path_to_set
-from claim_check.serialization.model_subclasses import dropped_field
-from claim_check.serialization.unloaded_rows import unloaded_column
+lazy from claim_check.serialization.model_sets import path_to_set
+lazy from claim_check.serialization.model_subclasses import dropped_field
+lazy from claim_check.serialization.unloaded_rows import unloaded_column
 
 _TOP_NAME: Final = re.compile(r"[\w :#()%/-]{1,64}")
 _NESTED_NAME: Final = re.compile(r"[A-Za-z_][\w-]{0,63}", re.ASCII)
@@ -74,15 +74,15 @@ def simplified(value: Any, *, mode: Literal["python", "json"] = "python", is_sto
     Raises:
         UnsupportedValue: The value has no obvious simpler form.
     """
+    kind: type = type(value)
+    if (names := _field_names(kind, is_stored)) is not None:
+        return {name: getattr(value, name) for name in names}
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, UUID):
         return str(value)
     if isinstance(value, (date, time)):
         return _checked_time(value.isoformat())
-    kind: type = type(value)
-    if (names := _field_names(kind, is_stored=is_stored)) is not None:
-        return {name: getattr(value, name) for name in names}
     if can_dump(kind):
         return _dumped(value, mode, is_stored=is_stored)
     numpy = sys.modules.get("numpy")
@@ -129,8 +129,8 @@ def can_dump(kind: type) -> bool:
 
 
 @lru_cache
-def _field_names(kind: type, *, is_stored: bool) -> tuple[str, ...] | None:
-    if can_dump(kind) or not is_dataclass(kind):
+def _field_names(kind: type, is_stored: bool) -> tuple[str, ...] | None:  # noqa: FBT001 - a keyword slows the cache
+    if can_dump(kind) or not is_dataclass(kind) or issubclass(kind, (Enum, UUID, date, time)):
         return None
     if is_stored:
         _require_no_exclusions(kind)

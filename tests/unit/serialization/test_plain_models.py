@@ -61,6 +61,7 @@ class Initialized(BaseModel):
 
 
 LOCAL = datetime(1900, 1, 2, 3, 4, 5, 6, tzinfo=timezone(timedelta(minutes=19, seconds=32)))
+UNTYPED = ["007", 2**70, float("inf"), LOCAL, Decimal("1.10"), timedelta(minutes=3), b"abc", (1, {2}), Size(1), Line()]
 PLAIN = [
     (int, [0, 2**70]),
     (Annotated[int, Field(ge=0)], [3]),
@@ -78,6 +79,11 @@ PLAIN = [
     (Line, [Line(), TaxedLine()]),
     (list[Line | None], [[Line(), None], [Line(), TaxedLine()]]),
     (dict[str, list[Line]], [{" A ": [Line()]}]),
+    (tuple[Line, Coupon], [(Line(), Coupon())]),
+    (Any, UNTYPED),
+    (dict, [{1: "a", "1": "b"}, {LOCAL: UNTYPED}]),
+    (dict[str, Any], [{"a": value} for value in UNTYPED]),
+    (tuple[int, Any], [(1, value) for value in UNTYPED]),
 ]
 OTHERS = [
     (Color, ["red"]),
@@ -87,7 +93,6 @@ OTHERS = [
     (Coupon | Line, [Line()]),
     (Doubled, [Doubled()]),
     (Initialized, [Initialized()]),
-    (dict[str, Any], [{"a": 1}]),
     (SerializeAsAny[Line], [TaxedLine()]),
     (Annotated[str, StringConstraints(to_upper=True)], ["a"]),
     (Annotated[int, AfterValidator(lambda units: units * 100)], [5]),
@@ -113,6 +118,7 @@ SETTINGS = [
 ASSIGNED = [
     *("7", " Padded ", "yes", 1, True, 0.19, 2**60 + 1, float("inf"), None, LOCAL, date(1970, 1, 2), Decimal(7)),
     *([1], ["7"], {"cents": "7"}, Coupon(), [Coupon()], {"a": [Coupon()]}, TaxedLine(), (Line(),)),
+    *((Coupon(), Line()), ("7", LOCAL), ("7", Line()), {1: "a", "1": LOCAL}),
 ]
 
 
@@ -156,6 +162,7 @@ def test_a_model_with_plain_fields_is_not_read_back(monkeypatch):
     class Order(BaseModel, alias_generator=to_camel, validate_by_name=True):
         placed_at: datetime | None = None
         lines: list[Line]
+        details: dict[str, Any] = {"at": LOCAL}
         old: Line | None = Field(None, deprecated=True)  # reading this attribute would warn
 
     read = []
@@ -164,3 +171,11 @@ def test_a_model_with_plain_fields_is_not_read_back(monkeypatch):
     assert read == []
     Event.json(Doubled(), tenant_id="t")
     assert read == [Doubled]
+
+
+@pytest.mark.filterwarnings("ignore:Pydantic serializer warnings")
+def test_models_that_were_assigned_to_each_others_places_are_rejected():
+    class Sale(BaseModel):
+        parts: tuple[Line, Coupon]
+
+    assert is_rejected(Sale.model_construct(parts=(Coupon(), Line())))

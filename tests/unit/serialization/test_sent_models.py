@@ -1,6 +1,7 @@
 """A model arrives with the fields and the values that it was sent with, or is rejected."""
 
 import dataclasses
+import gc
 import itertools
 import json
 import sys
@@ -20,6 +21,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, Field, PlainSer
 
 from claim_check import Event, InvalidEvent, Table, TransactionLimit
 from claim_check.consume.reasons import reason_of
+from claim_check.serialization import round_trips
 from claim_check.serialization.refusals import running_units
 from claim_check.testing import InMemoryOutbox, run
 
@@ -266,6 +268,38 @@ def test_a_model_that_names_its_event_must_read_back_its_classes(model, problem)
         sent(model)
     assert problem in str(caught.value)
     assert sent(model, event_type="Paid")
+
+
+def test_two_classes_that_trade_places_are_noticed_although_the_json_is_the_same():
+    class Refund(BaseModel):
+        cents: int = 100
+
+    annotation = tuple[Payment, Refund, Payment | Refund, Refund | Payment]
+    with pytest.raises(InvalidEvent, match=r"payment\[2\] would arrive as a Payment"):
+        sent(paid(annotation, (Payment(), Refund(), Refund(), Payment())))
+
+
+def test_another_class_is_noticed_even_if_it_cannot_be_written():
+    class Routed(Deposit):
+        @pydantic.computed_field
+        def route(self) -> int:
+            return {"north": 1}[self.branch]
+
+    with pytest.raises(InvalidEvent, match="would arrive as a Routed"):
+        sent(paid(Routed | Payment, Payment()))
+
+
+def test_changes_are_not_listed_if_the_json_and_the_classes_are_the_same(monkeypatch):
+    @dataclasses.dataclass
+    class Filed:
+        items: list[Batch[int] | Payment]
+
+    listed = []
+    monkeypatch.setattr(round_trips, "changes_between", lambda *models: listed.append(models))
+    items = [Batch[int](items=[1]), Payment()]
+    sent(Filed(items))
+    sent(paid(list[Batch[int] | Payment], items))
+    assert listed == []
 
 
 def test_a_model_is_sent_if_it_loses_no_field_to_another_class():
@@ -557,6 +591,12 @@ def test_a_timer_that_fires_while_a_model_is_read_back_is_not_swallowed():
 
     with pytest.raises(TimeoutError):
         sent(paid(Annotated[int, AfterValidator(interrupted)], 1))
+
+
+def test_garbage_collection_pauses_while_a_model_is_read_back():
+    enabled = []
+    sent(paid(Annotated[None, AfterValidator(lambda _: enabled.append(gc.isenabled()))], None))
+    assert [*enabled, gc.isenabled()] == [True, False, True]
 
 
 def test_a_dataclass_is_sent_without_pydantic(monkeypatch):
