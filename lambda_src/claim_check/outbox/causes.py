@@ -73,6 +73,8 @@ def completed(
     ``unit`` is the transaction that it's staged in, or None for an application's own. ``first_event`` is the cause in
     ``outbox.transaction()``, once there is one.
     """
+    for name in fields.keys() - Fields.__optional_keys__:
+        refuse(_unknown_field(name), unit)
     event = _agreeing(item, fields) if isinstance(item, Event) else _event_of(item, fields, unit)
     cause = first_event or _message_as_cause(unit)
     added: dict[str, str] = {}
@@ -100,6 +102,15 @@ def handled_message(unit: UnitOfWork | None) -> Message | None:
     """Return the message of the handler that owns ``unit``, or else of the one that's running, if there is one."""
     calls = [one.call for one in (unit, current_unit()) if one and one.call]
     return calls[0].message if calls else None
+
+
+def _unknown_field(name: str) -> InvalidEvent:
+    return InvalidEvent(
+        name,
+        "is not an argument for staging",
+        limit=f"destination, deliver_at, trace_header, and a model's {', '.join(sorted(Fields.__optional_keys__))}",
+        fix="correct its name. To delay an event, pass the time to send it as deliver_at",
+    )
 
 
 def _event_of(model: object, fields: Mapping[str, Any], unit: UnitOfWork | None) -> Event:

@@ -50,6 +50,7 @@ from tests.support.outbox_world import (
     event_of,
     place_order,
 )
+from tests.support.request_stores import ClaimFiled
 from tests.support.sql_loads import url_with_empty_table
 
 GROUP = "order-1"
@@ -373,6 +374,29 @@ def test_stage_rejects_an_unsupported_transaction_before_uploading(tx):
     world = OutboxWorld()
     with pytest.raises(InvalidEvent, match=r"outbox\.transaction\(\).*store="):
         world.outbox().stage(EVENT, tx)
+    assert world.faults.calls == []
+
+
+@pytest.mark.parametrize("event", [EVENT, ClaimFiled("c-1")], ids=["event", "model"])
+def test_swapped_arguments_are_named_as_the_mistake(world, event):
+    outbox = world.outbox()
+    with outbox.transaction() as tx:
+        for stage, events in ((outbox.stage, event), (outbox.stage_many, [event])):
+            with pytest.raises(InvalidEvent, match="Fix: pass the event first"):
+                stage(tx, events)
+
+
+@pytest.mark.parametrize("event", [EVENT, ClaimFiled("c-1")], ids=["event", "model"])
+def test_an_unknown_argument_is_named_and_fails_the_transaction_even_if_it_is_caught(world, event):
+    outbox = world.outbox()
+
+    def request():
+        with outbox.transaction() as tx, suppress(InvalidEvent):
+            tx.put(ORDERS, {"pk": "o-1"})
+            outbox.stage(event, tx, tenant_id=TENANT, message_id="o-1", delay=timedelta(minutes=5))
+
+    with pytest.raises(InvalidEvent, match=r"^delay: is not an argument.*Fix: .*deliver_at"):
+        request()
     assert world.faults.calls == []
 
 
