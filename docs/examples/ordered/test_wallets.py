@@ -45,7 +45,7 @@ def test_each_tenant_has_its_own_account_and_a_duplicate_is_skipped() -> None:
 def test_without_a_dlq_a_declined_withdrawal_is_recorded_for_its_tenant() -> None:
     result = run_batch(blocking.handle, [*ENTRIES, entry("globex", "a-1", "withdrawal-1", -1)], crashes=1)
     assert not result.dead_letters
-    assert {row.pop("pk"): row for row in result.rows("accounts")} == {
+    assert {row.pop("pk"): row for row in map(dict, result.rows("accounts"))} == {
         "acme#a-1": {"balance": 700},
         "acme#a-1#declined#withdrawal-1": {"cents": -5000},
         "globex#a-1#declined#withdrawal-1": {"cents": -1},
