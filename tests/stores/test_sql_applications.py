@@ -579,6 +579,46 @@ def test_sqlalchemy_rolls_back_transactions_and_savepoints(any_world, engine, ki
     assert any_world.envelopes()[0].correlation_id == UNUSUAL_TEXT
 
 
+def in_three_groups(names):
+    return [event_of(name, group=f"g-{int(name) % 3}", correlation_id=UNUSUAL_TEXT) for name in names]
+
+
+def assert_sent_in_order(world, names):
+    assert sorted(relayed(world)) == sorted(names)
+    for group in range(3 if world.fifo else 0):
+        assert [name for name in world.sent() if int(name) % 3 == group] == names[group::3]
+
+
+def test_sqlalchemy_stages_several_events_with_each_statement(any_world, engine):
+    names, inserts = [str(number) for number in range(60)], []
+
+    def note(_connection, cursor, statement, *_):
+        if "INSERT" in statement:
+            inserts.append(len(getattr(cursor, "query", statement)))  # psycopg2's query includes the values
+
+    with engine.begin() as tx:
+        sa.event.listen(tx, "after_cursor_execute", note)
+        for half in (names[:30], names[30:]):
+            any_world.outbox().stage_many(in_three_groups(half), tx)
+    assert len(inserts) <= 10
+    assert max(inserts) < 16_000  # or RDS Proxy would pin the connection
+    assert_sent_in_order(any_world, names)
+
+
+@pytest.mark.usefixtures("django_order")
+@pytest.mark.parametrize("alias", ["default", "binding"])
+def test_django_stages_several_events_in_order(any_world, alias):
+    names = [str(number) for number in range(30)]
+    with transaction.atomic(alias):
+        any_world.outbox().stage_many(in_three_groups(names), connections[alias])
+    assert_sent_in_order(any_world, names)
+
+
+def test_sqlalchemy_notices_an_event_that_is_listed_twice_in_one_statement(any_world, engine):
+    with pytest.raises(Conflict, match="1 of 3 were staged before, or are listed twice"), engine.begin() as tx:
+        any_world.outbox().stage_many(in_three_groups("010"), tx)
+
+
 def test_staging_with_sqlalchemy_is_rejected_in_autocommit_mode(world, engine):
     autocommit = engine.execution_options(isolation_level="AUTOCOMMIT")
     for create in (autocommit.connect, sessionmaker(autocommit)):
