@@ -27,6 +27,7 @@ from claim_check_cdk.routes.key_filters import _MAX_COMPLEXITY
 from claim_check_cdk.routes.notifications import EVENTS
 from claim_check_cdk.rules import subscriptions
 from claim_check_cdk.stores import postgres_store
+from claim_check_ops.plan import limits as ceilings
 from tests.support.pages import DOCS, EXAMPLES
 from tests.support.templates import with_silent_alarms
 
@@ -152,6 +153,14 @@ def test_the_documented_limit_on_tenants_and_event_types_per_iam_role_is_accurat
     synthesize(stated * 0.9)
     with pytest.raises(RuntimeError, match="IAM allows"):
         synthesize(stated * 1.1)
+
+
+def test_the_ceilings_that_follow_from_a_default_are_current() -> None:
+    resources = Template.from_stack(cdk.Stack.of(pipeline())).to_json()["Resources"]
+    assert 500 // len(resources) == ceilings._PIPELINES_IN_STACK, "CloudFormation allows 500 resources"
+    assert f" {ceilings._PIPELINES_IN_STACK} pipelines" in TABLES
+    assert f" {ceilings._FAILURE_INDEX_WRITES} write units" in TABLES
+    assert f" {round(ceilings._INDEX_WRITE_UNITS / ceilings._FAILURE_INDEX_WRITES, -1):g} failing" in TABLES
 
 
 def test_an_archive_keeps_messages_as_long_as_stated() -> None:
