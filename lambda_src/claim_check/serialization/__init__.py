@@ -4,12 +4,12 @@ Four rules hold for models, and any new case belongs under one of them:
 
 1. Writing drops nothing: no subclass's field, and no unloaded column.
 2. If its class names the event, a model reads back with the same classes and the same given values. What pydantic never
-   validated may be tidied once.
+   validated may be tidied once: a ``"7"`` that was assigned to an ``int`` field may arrive as 7.
 3. ``event_type=`` skips that read-back, and is the only way to.
 4. A receiver refuses a mistake in its classes when it loads. It gets no new check on each message, so waiting messages
    are safe.
 
-These are the exceptions:
+These can arrive changed without an error:
 
 - A flag or a code that a plain dataclass converts, as from ``"Y"`` in ``__post_init__``.
 - A value whose JSON fits two members of a union, such as a ``date`` in ``str | date``.
@@ -18,6 +18,9 @@ These are the exceptions:
 - Whatever the model's own serializers or ``model_dump`` add, round, or leave out, or its ``==`` ignores.
 
 A model that can't read its own JSON is still sent, because its handler may read another class.
+
+To support a new kind of field, add it to the generators in ``tests/unit/serialization``, which test these rules. Then
+teach `values` to write it, or `model_schemas` to look inside it. It's read back until `plain_models` lists it as safe.
 
 Writing (rule 1):
 
