@@ -15,7 +15,6 @@ from claim_check.metrics import METRIC_NAMESPACE, Metric
 from claim_check.outbox import Outbox as StagingOutbox
 from claim_check.outbox import wiring
 from claim_check.settings import ConsumerSettings, OutboxSettings, RelaySettings
-from claim_check.spec.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MAX_PAYLOAD_BYTES, SQS_MAX_MESSAGE_BYTES
 from claim_check_cdk import (
     ClaimCheckFunction,
     ClaimCheckPipeline,
@@ -217,7 +216,7 @@ def test_a_destination_omits_only_the_defaults_that_the_previous_release_shares(
     read = OutboxSettings.from_environment(OutboxSettings.to_environment(name="it", table="it", destinations=text))
     producer = read.destinations["plain"].producer
     sizes = (producer.inline_limit_bytes, producer.max_message_bytes, producer.max_payload_bytes)
-    assert sizes == (DEFAULT_INLINE_LIMIT_BYTES, SQS_MAX_MESSAGE_BYTES, DEFAULT_MAX_PAYLOAD_BYTES)
+    assert sizes == (64 * 1024, 1024 * 1024, 512 * 1024 * 1024)
     assert (producer.fair_queues, producer.wire_format) == (False, "claim-check")
     assert read.destinations["plain"].on_poison == "block"
 
