@@ -27,8 +27,8 @@ class HeldLease:
         self.has_conflicted = False  # whether any transaction under this lease has had a conflict
         self._inbox = inbox
         self._lease = lease
-        self._is_closed = False
-        self._failed_seconds: float | None = None  # how long a transaction took that a heartbeat may have failed
+        self._is_closed = False  # stops the heartbeats, until a conflict or a committed batch needs them again
+        self._failed_seconds: float | None = None  # None unless a heartbeat may have failed the last transaction
         self._lock = threading.Lock()
 
     @property

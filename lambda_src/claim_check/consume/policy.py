@@ -85,12 +85,15 @@ class AttemptLimits(NamedTuple):
     has_dlq: bool
 
     @property
-    def at_gate(self) -> int | None:
+    def max_at_gate(self) -> int | None:
         """The number of attempts that the gate admits, or None if a message can have more than ``max_attempts``."""
         return self.max_attempts if self.has_dlq and not self.retry_for_seconds else None
 
     def is_final(self, attempt_number: int, period: RetryPeriod | None) -> bool:
-        """Whether to give up if this attempt fails. ``period`` is the message's own, if ``retry_for`` applies to it."""
+        """Whether to give up if this attempt fails. ``period`` is the message's own, if ``retry_for`` applies to it.
+
+        Without a DLQ, more attempts follow even so, and each of those is final too.
+        """
         return attempt_number >= self.max_attempts and not _has_time(period)
 
 

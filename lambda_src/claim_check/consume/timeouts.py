@@ -156,7 +156,7 @@ def ahead_of_handler() -> Iterator[None]:
         sys.setswitchinterval(usual)
 
 
-def abandon(deadlines: Iterable[WatchedDeadline]) -> None:
+def close_and_refund(deadlines: Iterable[WatchedDeadline]) -> None:
     """Close the deadlines of a batch on threads, and refund the running attempts whose time went on others' turns.
 
     Their handlers may never get to do that, because Lambda freezes the process. The refunds have a thread of their own,

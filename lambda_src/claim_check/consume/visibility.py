@@ -56,9 +56,11 @@ class Visibility:
     ) -> None:
         """Shorten the messages' visibility timeout to fit an invocation of ``seconds``.
 
-        The handlers have been ``running`` for ``elapsed`` seconds, and a future's result is any group that it set
-        aside. The batch waits for this call on purpose. Otherwise, it could overwrite the delays from `set_delays`, or
-        still be unfinished when Lambda freezes the process.
+        ``running`` is the batch's work, which began ``elapsed`` seconds ago. A `GroupPool` has a future for each group,
+        whose result is what it has left to do. A `Watcher` has one for the whole batch, which leaves nothing.
+
+        The batch waits for this call on purpose. Otherwise, it could overwrite the delays from `set_delays`, or still
+        be unfinished when Lambda freezes the process.
         """
         timeout = self._timeout_for(deliveries, seconds)
         if timeout is None:
@@ -66,7 +68,7 @@ class Visibility:
         if self._is_likely_quick(deliveries):
             done, late = wait(running, timeout=max(0.0, QUICK_SECONDS - elapsed))
             if not late and not any(future.exception() or future.result() for future in done):
-                return  # every group has already ended, with no error and no message set aside
+                return  # the work has already ended, with no error and nothing left to do
         changes = [VisibilityChange(delivery.receipt_handle, timeout) for delivery in deliveries]
         self._queue.change_visibility(self._queue_url, changes)
 

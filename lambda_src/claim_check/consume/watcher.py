@@ -72,15 +72,15 @@ class _Watch:
             self._block.set_exception(error)
         if os.getpid() != self._process:  # a child that the handler forked has no watching thread
             return
-        has_run = self._threads.cancel_or_join(self)
-        if error is not None and not has_run:  # the process is ending, so shorten the visibility timeout now
-            self.run()
+        had_started = self._threads.cancel_or_join(self)
+        if error is not None and not had_started:  # the process is ending, so shorten the visibility timeout now
+            self.keep_watch()
 
-    def run(self) -> None:
+    def keep_watch(self) -> None:
         """Do the watching thread's work, with the calling thread's context variables."""
-        self._context.run(self._watch)
+        self._context.run(self._shorten_and_wait)
 
-    def _watch(self) -> None:
+    def _shorten_and_wait(self) -> None:
         batch = self._batch
         self._visibility.shorten(batch.deliveries, batch.seconds, [self._block], time.monotonic() - self._began)
         if wait([self._block], timeout=max(0.0, self._give_up_at - time.monotonic())).not_done:
@@ -100,15 +100,15 @@ class _Threads:
         self._is_ticking = False
 
     def start(self, watch: _Watch, *, at_once: bool) -> None:
-        """Run a watch on another thread, at once or at the next tick."""
+        """Start a watch on another thread, at once or at the next tick."""
         with self._lock:
-            self._watches[watch] = self._pool.submit(watch.run) if at_once else None
+            self._watches[watch] = self._pool.submit(watch.keep_watch) if at_once else None
             if not (at_once or self._is_ticking):
                 self._pool.submit(self._tick)
                 self._is_ticking = True
 
     def cancel_or_join(self, watch: _Watch) -> bool:
-        """Cancel a watch that hasn't started, or else wait for it, and raise its error. Return whether it has run."""
+        """Wait for a watch that has started, raise its error, and return True. Otherwise, cancel it."""
         with self._lock:
             future = self._watches.pop(watch)
         if future is None:
@@ -121,4 +121,4 @@ class _Threads:
         with self._lock:
             self._is_ticking = False
             for watch, future in self._watches.items():
-                self._watches[watch] = future or self._pool.submit(watch.run)
+                self._watches[watch] = future or self._pool.submit(watch.keep_watch)
