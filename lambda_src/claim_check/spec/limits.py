@@ -1,6 +1,7 @@
 """Limits of AWS services, and the library's own limits and defaults.
 
-Sizes are in bytes and durations are in seconds, unless a name says otherwise.
+Sizes are in bytes and durations are in seconds, unless a name says otherwise. After you change a default, run
+``tests/unit/docs``, which names the pages and docstrings that still state the old value.
 """
 
 from typing import Final
@@ -97,7 +98,7 @@ TRANSACTION_MAX_ITEMS: Final = 100
 
 TRANSACTION_MAX_BYTES: Final = 4_000_000
 
-DEFAULT_INLINE_LIMIT_BYTES: Final = SQS_BILLING_CHUNK_BYTES
+DEFAULT_INLINE_LIMIT_BYTES: Final = 64 * KIB
 """A payload can be sent inline if the whole message fits in this size, which SQS bills as one request."""
 
 DEFAULT_RESERVE_BYTES: Final = 512

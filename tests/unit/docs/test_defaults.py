@@ -18,13 +18,14 @@ from claim_check.spec.backoff import DEFAULT_BACKOFF, receive_count_for
 from claim_check.spec.limits import DAY_SECONDS, KIB, MIB
 from claim_check.webhooks import https
 from claim_check_cdk import ClaimCheckPipeline
+from claim_check_cdk.queues.queue_arguments import VISIBILITY_FACTOR
 from claim_check_cdk.stores import postgres_store
 from tests.support.pages import ROOT
 from tests.support.templates import HANDLER, PACKAGE, make_stack
 
 # What follows a number in the text, with the size of that unit.
 MINUTES = {"[ -]min": 60, "": 1}
-DAYS = {"[ -]day": DAY_SECONDS}
+DAYS = {r"( \* |[ -])day": DAY_SECONDS}
 KIBIBYTES = {" KiB": KIB, "": 1}
 MEBIBYTES = {" MiB": MIB, "": 1}
 ANY_UNIT = {"": 1}
@@ -123,7 +124,11 @@ DEFAULTS = {
         places="""
             constructs/claim_check_cdk/consumers/props.py constructs/claim_check_cdk/extensions/webhook_delivery.py
             constructs/claim_check_cdk/queues/message_queue.py docs/deploy/security.md docs/examples/retention/app.py
-            docs/guides/retries.md lambda_src/claim_check/testing/runs.py
+            docs/examples/retention/worked.py docs/guides/retries.md lambda_src/claim_check/testing/runs.py
+            ops/claim_check_ops/project/test_invoices_stack.py
+        """,
+        unrelated="""
+            constructs/claim_check_cdk/queues/retained_for_queues.py constructs/claim_check_cdk/rules/queue_timing.py
         """,
     ),
     "timeout": Default(
@@ -134,6 +139,16 @@ DEFAULTS = {
         places="""
             constructs/claim_check_cdk/consumers/props.py docs/deploy/fork.md docs/guides/from-powertools.md
             docs/guides/large-loads.md
+        """,
+    ),
+    "visibility timeout": Default(
+        actual=lambda: VISIBILITY_FACTOR * limits.DEFAULT_TIMEOUT_SECONDS,
+        stated=18 * 60,
+        units={r"([ -]min| \* 60|\))": 60},
+        topic="timeout|visib|processing",
+        places="""
+            constructs/claim_check_cdk/monitoring/alarm_set.py docs/examples/powertools_after/app.py
+            docs/examples/retention/worked.py lambda_src/claim_check/consume/visibility.py
         """,
     ),
     "max_payload": Default(
@@ -255,4 +270,5 @@ def test_the_stated_value_is_the_default(default: Default) -> None:
 @pytest.mark.parametrize("default", DEFAULTS.values(), ids=DEFAULTS)
 def test_only_the_listed_files_state_a_default(default: Default) -> None:
     """Fix: link to docs/limits.md instead. If a sentence needs the number, or no longer has it, update `places`."""
-    assert mentions(default).keys() - {"docs/limits.md"} == set(default.places.split())
+    found, listed = mentions(default).keys() - {"docs/limits.md"}, set(default.places.split())
+    assert found == listed, f"Not listed: {sorted(found - listed)}. Without the value: {sorted(listed - found)}"
