@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import batched
 from typing import Final, NoReturn
 
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, Unavailable
@@ -129,7 +130,7 @@ class Adding:
         results: list[Staged] = []
         later: list[tuple[Entry, OutboxRow]] = []
         with self._each_only_once(), self.producer.threads_for(len(self.entries)) as threads:
-            for entry, wait_for_message in self._start_all(threads):
+            for entry, wait_for_message in self._started(threads):
                 with self._recording_errors(entry):
                     staged, row = self._result_and_row(entry, wait_for_message())
                     results.append(staged)
@@ -145,17 +146,24 @@ class Adding:
             raise self._repeats[0]
         return results
 
-    def _start_all(self, threads: ParallelCalls) -> list[tuple[Entry, Callable[[], Prepared]]]:
-        """Start to store the payloads. Only uploads run on the threads, so rows are read and added on this one."""
-        started = []
-        for entry in self.entries:
-            with self._recording_errors(entry):
-                self._look_for_repeat(entry)
-                wait_for_message = self.producer.start_preparing(
-                    entry.event, threads, trace_header=self.trace_header, may_upload=partial(self._may_upload, entry)
-                )
-                started.append((entry, wait_for_message))
-        return started
+    def _started(self, threads: ParallelCalls) -> Iterator[tuple[Entry, Callable[[], Prepared]]]:
+        """Yield each entry with a function that waits for its message. Only uploads run on the threads.
+
+        They start in waves of one for each thread, so that none is queued behind an upload that fails.
+        """
+        for wave in batched(self.entries, threads.parallel):
+            started = []
+            for entry in wave:
+                with self._recording_errors(entry):
+                    started.append((entry, self._start(entry, threads)))
+            yield from started
+
+    def _start(self, entry: Entry, threads: ParallelCalls) -> Callable[[], Prepared]:
+        self._look_for_repeat(entry)
+        may_upload = partial(self._may_upload, entry)
+        return self.producer.start_preparing(
+            entry.event, threads, trace_header=self.trace_header, may_upload=may_upload
+        )
 
     # --- What a repeat means ----------------------------------------------------------------------------------------
 

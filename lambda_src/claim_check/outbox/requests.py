@@ -121,8 +121,10 @@ class AddingToRequest(Adding):
         return self._stored(entry) is None and not self._is_repeat()
 
     def _is_repeat(self) -> bool:
-        """Whether one of the transaction's events is known to be stored. That includes this call's later ones."""
-        return self.so_far.is_repeat or bool(self._rows)
+        """Whether one of the transaction's events is known to be stored, including any of this call's."""
+        if self._rows:
+            self.so_far.is_repeat = True  # events are skipped from now on, so it mustn't commit even if the row goes
+        return self.so_far.is_repeat
 
     def _result_and_row(self, entry: Entry, prepared: Prepared) -> tuple[Staged, OutboxRow | None]:
         if self._is_repeat():

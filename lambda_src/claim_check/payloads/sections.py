@@ -26,11 +26,6 @@ class Part:
     sha256: str
 
 
-def is_plain_file(file: object) -> bool:
-    """Return whether a file is an ordinary file or a buffer, and not a wrapper, such as an archive's member."""
-    return isinstance(getattr(file, "raw", file), io.FileIO | io.BytesIO | tempfile.SpooledTemporaryFile)
-
-
 class _SharedFile:
     """A file that several sections can read from any thread, one read at a time."""
 
@@ -44,8 +39,9 @@ class _SharedFile:
 
     @property
     def random_access(self) -> bool:
-        """Whether seeking is cheap."""
-        return is_plain_file(self._file)
+        """Whether seeking is cheap, as it is for plain files and buffers, but not for decompressed streams."""
+        file = getattr(self._file, "raw", self._file)
+        return isinstance(file, io.FileIO | io.BytesIO | tempfile.SpooledTemporaryFile)
 
     def read_at(self, position: int, size: int) -> bytes:
         with self._lock:

@@ -442,11 +442,15 @@ def test_stage_many_uploads_concurrently_and_keeps_the_order(fifo, tmp_path):
     assert (inline.claim, fifo.sent()) == (None, [*"abcd"])
 
 
-def test_stage_many_reads_the_parts_of_one_stream_in_order_on_the_callers_thread(world):
+@pytest.mark.parametrize("base", [io.RawIOBase, io.BytesIO])
+def test_stage_many_uses_the_applications_own_readers_in_order_on_its_thread(world, base):
     stream, readers = io.BytesIO(b"abc"), set()
 
-    class Part(io.RawIOBase):
+    class Part(base):
         left = 1
+
+        def seekable(self):
+            return False
 
         def read(self, _size=-1):
             readers.add(threading.current_thread())
@@ -456,6 +460,14 @@ def test_stage_many_reads_the_parts_of_one_stream_in_order_on_the_callers_thread
     staged = stage_together(world, [photo(name, Part()) for name in "abc"])
     assert [world.objects.content(BUCKET, one.claim.key) for one in staged] == [b"a", b"b", b"c"]
     assert readers == {threading.current_thread()}
+
+
+def test_stage_many_starts_no_more_uploads_after_one_has_failed(world):
+    world.faults.on("put_if_absent", threading.Barrier(10, timeout=10).wait, times=10)
+    world.faults.fail("put_if_absent", PublishError("denied"), times=50)
+    with pytest.raises(PublishError, match="denied"):
+        stage_together(world, [photo(str(number)) for number in range(50)])
+    assert world.faults.count("put_if_absent") == 10
 
 
 @pytest.mark.parametrize("error", [PublishError("denied"), Unavailable("outage")], ids=str)
@@ -479,6 +491,14 @@ def test_stage_many_uploads_nothing_for_a_partly_repeated_request(world, names):
     with pytest.raises(Conflict, match="a was staged before, but b"):
         stage_together(world, map(photo, names))
     assert (world.faults.count("put_if_absent"), world.states()) == (1, ["PENDING"])
+
+
+def test_a_request_commits_no_part_if_the_row_that_made_it_a_repeat_is_deleted_meanwhile(world):
+    world.stage("0")
+    world.faults.on("rows", world.table.items.clear, when="after")
+    with pytest.raises(Unavailable, match="repeat the whole transaction"):
+        stage_together(world, [*(event_of(str(number)) for number in range(10)), photo("later wave")])
+    assert world.states() == []
 
 
 # --- Caught outages ---------------------------------------------------------------------------------------------------
