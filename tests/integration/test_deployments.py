@@ -248,21 +248,13 @@ def test_messages_and_commands_follow_the_alias(own_aws, tmp_path, monkeypatch):
 
 
 # --- Nested stacks ----------------------------------------------------------------------------------------------------
-# Redeploying a pipeline that is in a nested stack.
+# Redeploying a pipeline that is two nested stacks deep, so that both a stack and a nested stack are parents.
 
 
-@pytest.fixture
-def aws():
-    with EmbeddedAws() as emulator:
-        yield emulator
-
-
-def deploy_nested(aws, output, *, depth, index):
+def deploy_nested(aws, output, *, index):
     """Deploy a pipeline whose table has the given index, and return the innermost stack."""
     app = cdk.App(outdir=str(output / index), context=LOCAL_CONTEXT | SHARED_BUILDS)
-    stack = cdk.Stack(app, "Shop")
-    for _ in range(depth):
-        stack = cdk.NestedStack(stack, "Inner")
+    stack = cdk.NestedStack(cdk.NestedStack(cdk.Stack(app, "Shop"), "Outer"), "Inner")
     table = DomainTable(stack, "Table").table
     key = dynamodb.Attribute(name="sha256", type=dynamodb.AttributeType.STRING)
     table.add_global_secondary_index(index_name=index, partition_key=key)
@@ -276,10 +268,8 @@ def deploy_nested(aws, output, *, depth, index):
     pipeline.grant_handler_table(table, ["put"])
     table.node.add_dependency(pipeline.bucket)  # a bucket's random name must not affect later resources
     app.synth()
-    deployed = deploy_assembly(aws, output / index)["Shop"]
-    for _ in range(depth):
-        deployed = describe(aws, deployed.physical_id("Inner"))
-    return deployed
+    outer = describe(aws, deploy_assembly(aws, output / index)["Shop"].physical_id("Outer"))
+    return describe(aws, outer.physical_id("Inner"))
 
 
 def send_invoices(aws, folder, message_id):
@@ -290,12 +280,12 @@ def send_invoices(aws, folder, message_id):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("depth", [1, 2])
-def test_a_nested_stack_is_updated_in_place_and_a_changed_table_keeps_its_rows(aws, tmp_path, depth):
-    before = deploy_nested(aws, tmp_path, depth=depth, index="first")
+def test_a_nested_stack_is_updated_in_place_and_a_changed_table_keeps_its_rows(own_aws, tmp_path):
+    aws = own_aws
+    before = deploy_nested(aws, tmp_path, index="first")
     send_invoices(aws, tmp_path, "before")
-    deploy_nested(aws, tmp_path, depth=depth, index="second")
-    after = deploy_nested(aws, tmp_path, depth=depth, index="third")
+    deploy_nested(aws, tmp_path, index="second")
+    after = deploy_nested(aws, tmp_path, index="third")
     send_invoices(aws, tmp_path, "after")
 
     table = after.physical_id("Table")
