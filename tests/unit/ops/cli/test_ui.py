@@ -101,8 +101,8 @@ def compiled_templates(tmp_path_factory):
 
 @pytest.fixture
 def console(monkeypatch, compiled_templates):
+    monkeypatch.setattr(Flask, "jinja_options", {"bytecode_cache": compiled_templates})  # also for `serve`
     app = Flask(pages.__name__)
-    app.jinja_env.bytecode_cache = compiled_templates
     app.testing = True
     with closing(pages.Pages(app, local=False)) as made:
         console = Console(app, monkeypatch)
@@ -708,7 +708,7 @@ def test_a_form_acts_again_for_another_selection_or_after_its_page_is_reloaded(c
 
 
 @pytest.fixture
-def double_click(console, monkeypatch, tmp_path):  # noqa: ARG001 - `console` installs the fakes
+def double_click(console, chromium, monkeypatch, tmp_path):  # noqa: ARG001 - `console` installs the fakes
     """Clicks a button in a browser, and again just before the response arrives. Returns the text that is shown."""
     monkeypatch.chdir(tmp_path)
     first_is_done, second_is_done = threading.Event(), threading.Event()
@@ -721,22 +721,18 @@ def double_click(console, monkeypatch, tmp_path):  # noqa: ARG001 - `console` in
             second_is_done.wait(60)
 
     def click_twice(page, button, *, reason=""):
-        browser.open(address + page)
-        browser.evaluate("window.left = true")
+        chromium.open(address + page)
+        chromium.evaluate("window.left = true")
         if reason:
-            browser.tab_to("Reason")
-            browser.type(reason)
-        position = browser.position_of(button)
+            chromium.tab_to("Reason")
+            chromium.type(reason)
+        position = chromium.position_of(button)
         for is_done in (first_is_done, second_is_done):
-            browser.click(position)
+            chromium.click(position)
             assert is_done.wait(60)
-        return browser.wait("!window.left && document.readyState === 'complete' && document.body.innerText")
+        return chromium.wait("!window.left && document.readyState === 'complete' && document.body.innerText")
 
-    with (
-        request_finished.connected_to(hold_first_response),
-        serve(browser=False) as address,
-        Browser(tmp_path / "profile") as browser,
-    ):
+    with request_finished.connected_to(hold_first_response), serve(browser=False) as address:
         yield click_twice
 
 
