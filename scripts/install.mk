@@ -49,9 +49,10 @@ $(VENV)/.created: | check-tools
 	@$(get_uv)
 	@touch $@
 
+# The lock is complete. Without --no-deps, the installer would reject the override that scripts/lock.mk makes.
 $(VENV)/.installed: requirements-dev.txt $(VENV)/.created
 	@echo "Installing the tools and libraries"
-	@$(call install,$(VENV),--require-hashes -r requirements-dev.txt)
+	@$(call install,$(VENV),--no-deps --require-hashes -r requirements-dev.txt)
 	@touch $@
 
 $(VENV)/.package: pyproject.toml $(VENV)/.installed

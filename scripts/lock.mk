@@ -13,12 +13,15 @@ NPM_LOCK := --package-lock-only --ignore-scripts --loglevel=error --omit-lockfil
 NPM_LATEST := const p = require("./package.json"); Object.keys({...p.dependencies, ...p.devDependencies}).map(name => name + "@latest").join(" ")
 UPGRADE_NPM := npm install --save-exact $(NPM_LOCK) $$(node -p '$(NPM_LATEST)') && npm update $(NPM_LOCK)
 
+# Celery pins an old python-dateutil, but only one test uses Celery. The others need the release that users get with boto3.
+LIKE_USERS := --override <(echo python-dateutil)
+
 # Resolve the largest set first, because a development tool may rule out the newest version of a shared package.
 # Functions don't get certifi: the constructs' URLs state an sslmode, and its pin could clash with a handler's.
 .PHONY: lock-files
 lock-files: setup
 	@test -x $(BIN)/uv || { echo "make lock needs uv, which could not be installed into $(VENV)." >&2; exit 1; }
-	@$(COMPILE) --upgrade --generate-hashes pyproject.toml --all-extras --group app --output-file requirements-dev.txt
+	@$(COMPILE) --upgrade --generate-hashes $(LIKE_USERS) pyproject.toml --all-extras --group app --output-file requirements-dev.txt
 	@$(COMPILE) --upgrade --constraint requirements-dev.txt pyproject.toml --extra cli --extra test --group app --output-file requirements.txt
 	@$(COMPILE) --upgrade --generate-hashes $(EMBEDDED_AWS)/requirements.in --output-file $(EMBEDDED_AWS)/requirements.lock
 	@$(COMPILE) --upgrade --generate-hashes --no-deps $(EMBEDDED_AWS)/requirements-postgres.in --output-file $(EMBEDDED_AWS)/requirements-postgres.lock

@@ -25,7 +25,7 @@ FUNCTION = "consumer"
 
 _IN_THE_RUNTIME = (
     *("awslambdaric", "simplejson", "snapshot-restore-py"),
-    *("boto3", "botocore", "jmespath", "python-dateutil", "s3transfer", "six", "urllib3"),
+    *("boto3", "botocore", "jmespath", "python-dateutil", "s3transfer", "tzdata", "urllib3"),
 )
 """The packages that Lambda provides besides the standard library. They don't include awscrt."""
 
