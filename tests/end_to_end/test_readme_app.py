@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 import sys
+from decimal import Decimal
 from functools import partial
 
 from claim_check import Event, Producer
@@ -30,12 +31,18 @@ def test_a_deployed_pipeline_counts_a_file_once_and_dead_letters_a_bad_one(embed
         subprocess.run([sys.executable, "publish.py"], cwd=tmp_path, check=True)
         drain()  # a duplicate that arrives during the first attempt would wait for its lease to end
     bad = Event("SalesReported", tenant_id="acme", message_id="bad", payload=b"amount\nmany\n", content_type="text/csv")
-    Producer.from_stack("Sales").publish(bad)
+    semicolons = b"shop;amount\na;1.250,50\nb;2.000,00\n"
+    same_id = Event(
+        "SalesReported", tenant_id="globex", message_id="2026-07", payload=semicolons, content_type="text/csv"
+    )
+    for event in (bad, same_id):
+        Producer.from_stack("Sales").publish(event)
     drain()
 
     (table,) = (name for name in aws.dynamodb.list_tables()["TableNames"] if "Totals" in name)
-    assert aws.dynamodb.scan(TableName=table)["Items"] == [{"pk": {"S": "acme"}, "amount": {"N": "5"}}]
+    totals = {row["pk"]["S"]: Decimal(row["amount"]["N"]) for row in aws.dynamodb.scan(TableName=table)["Items"]}
+    assert totals == {"acme": 5, "globex": Decimal("3250.50")}
     (bucket,) = (one["Name"] for one in aws.s3.list_buckets()["Buckets"] if one["Name"].startswith("sales-"))
-    assert aws.s3.list_objects_v2(Bucket=bucket, Prefix="payloads/")["KeyCount"] == 2, "one for each event"
+    assert aws.s3.list_objects_v2(Bucket=bucket, Prefix="payloads/")["KeyCount"] == 3, "one for each event"
     listed = json.loads(run_command(aws, "dlq", "list", "--json").stdout)
     assert [(message["messageId"], message["reason"]) for message in listed["messages"]] == [("bad", "InvalidPayload")]

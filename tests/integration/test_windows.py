@@ -139,8 +139,9 @@ def test_ui_serves_javascript_with_the_right_mime_type_and_stops_on_ctrl_c(windo
     assert ui.returncode == 0, printed
 
 
-def test_all_template_tests_can_be_collected_and_the_overview_passes(tmp_path: Path) -> None:
-    command = [sys.executable, like_windows.__file__, "pytest", "tests/infrastructure", "-k", "test_overview.py"]
+def test_all_template_tests_can_be_collected_and_one_with_cdk_nag_passes(tmp_path: Path) -> None:
+    selection = ("-k", "test_overview.py and test_cdk_nag")
+    command = [sys.executable, like_windows.__file__, "pytest", "tests/infrastructure", *selection]
     command.append(f"--basetemp={tmp_path}")  # otherwise pytest calls os.getuid, because it knows that this is POSIX
     done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, encoding="cp1252", check=False)
     assert done.returncode == 0, done.stdout + done.stderr
