@@ -13,7 +13,7 @@ NPM_LOCK := --package-lock-only --ignore-scripts --loglevel=error --omit-lockfil
 NPM_LATEST := const p = require("./package.json"); Object.keys({...p.dependencies, ...p.devDependencies}).map(name => name + "@latest").join(" ")
 UPGRADE_NPM := npm install --save-exact $(NPM_LOCK) $$(node -p '$(NPM_LATEST)') && npm update $(NPM_LOCK)
 
-# Celery pins an old python-dateutil, but only one test uses Celery. The others need the release that users get with boto3.
+# Celery, which only one test uses, pins an old python-dateutil. The tests need the release that users get with boto3.
 LIKE_USERS := --override <(echo python-dateutil)
 
 # Resolve the largest set first, because a development tool may rule out the newest version of a shared package.
