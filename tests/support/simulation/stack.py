@@ -6,6 +6,7 @@ from functools import cache
 from aws_cdk.assertions import Template
 
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
+from tests.support.projects import SHARED_BUILDS
 from tests.support.simulation.modes import MODE_CONTEXT
 from tests.support.templates import accept, make_stack
 
@@ -24,7 +25,7 @@ _ARN_PREFIXES = {"lambda": "function:", "dynamodb": "table/", "events": "rule/",
 @cache
 def synthesize(build, *, mode, **options):
     """The template of a stack that ``build(stack, **options)`` fills. Its consumers ask `batching` for the ``mode``."""
-    stack = make_stack(NAME, context={MODE_CONTEXT: mode})
+    stack = make_stack(NAME, context={MODE_CONTEXT: mode, **SHARED_BUILDS})  # whatever the test's folder is
     accept(stack, "consumer-name", "upload-versioning")  # Histories have one deployment, and test unversioned buckets.
     build(stack, **options)
     return Template.from_stack(stack).to_json()

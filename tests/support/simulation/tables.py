@@ -6,6 +6,7 @@ from itertools import count
 from claim_check_ops.shell.aws import listed
 
 _READS = {"BatchGetItem", "GetItem", "Query", "Scan"}
+_ITEM_WRITES = {"DeleteItem", "PutItem", "UpdateItem"}
 _SCHEMA = ("AttributeDefinitions", "BillingMode", "GlobalSecondaryIndexes", "KeySchema")
 
 
@@ -23,7 +24,7 @@ class Tables:
         self.properties = {}
         self._client = client
         self._clock = clock
-        self._responses = {}
+        self._responses = defaultdict(dict)
         self._sequence = count(1)
 
     def deploy(self, stack):
@@ -52,13 +53,15 @@ class Tables:
                     self._client.delete_item(TableName=table, Key=self._key(table, item))
 
     def call(self, operation, request, send):
-        """Make a call. Schedules repeat the same reads for weeks, so responses are reused until the next write."""
+        """Make a call. Schedules repeat the same reads for weeks, so a response is reused until its table changes."""
+        table = request.get("TableName")  # None for a batch or a transaction, which may involve any table
         if operation in _READS:
-            read = f"{operation} {request}"
-            if read not in self._responses:
-                self._responses[read] = send()
-            return self._responses[read]
-        self._responses.clear()
+            read, responses = f"{operation} {request}", self._responses[table]
+            if read not in responses:
+                responses[read] = send()
+            return responses[read]
+        for changed in (None, table) if operation in _ITEM_WRITES else list(self._responses):
+            self._responses.pop(changed, None)
         response = send()
         self._add_to_streams(operation, request)
         return response
