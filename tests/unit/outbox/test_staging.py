@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import os
 import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -433,13 +434,23 @@ def stage_together(world, events):
 
 def test_stage_many_uploads_concurrently_and_keeps_the_order(fifo, tmp_path):
     (tmp_path / "c").write_bytes(b"c")
-    payloads = {"a": b"a", "b": io.BytesIO(b"b"), "c": tmp_path / "c"}
+    payloads = {"a": b"a", "b": b"b", "c": tmp_path / "c"}
     fifo.faults.on("put_if_absent", threading.Barrier(3, timeout=10).wait, times=3)
     events = [photo(name, payload, group=GROUP) for name, payload in payloads.items()]
     *uploaded, inline = stage_together(fifo, [*events, event_of("d", group=GROUP)])
     assert [fifo.objects.content(BUCKET, one.claim.key) for one in uploaded] == [b"a", b"b", b"c"]
     fifo.deliver()
     assert (inline.claim, fifo.sent()) == (None, [*"abcd"])
+
+
+def test_stage_many_reads_open_files_on_its_thread_because_they_may_share_a_position(world, tmp_path):
+    (tmp_path / "photo").write_bytes(b"JFIF")
+    uploaders = set()
+    world.faults.on("put_if_absent", lambda: uploaders.add(threading.current_thread()), times=2)
+    with (tmp_path / "photo").open("rb") as file, os.fdopen(os.dup(file.fileno()), "rb") as copy:
+        staged = stage_together(world, [photo("a", file), photo("b", copy)])
+    assert [world.objects.content(BUCKET, one.claim.key) for one in staged] == [b"JFIF", b"JFIF"]
+    assert uploaders == {threading.current_thread()}
 
 
 @pytest.mark.parametrize("base", [io.RawIOBase, io.BytesIO])
