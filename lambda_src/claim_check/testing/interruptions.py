@@ -8,6 +8,7 @@ from claim_check.handler.call_loop import Paused
 from claim_check.handler.loads.loads import SimulatedConflict
 from claim_check.handler.loads.progress import Progress
 from claim_check.inbox import Position
+from claim_check.inbox.store import WriteRefused
 
 DEFAULT_INTERRUPTIONS: Final = 20
 
@@ -51,7 +52,7 @@ class _Interruptions:
             raise self._progress.failure
         return items
 
-    def advance(self, writes: object, position: Position) -> int | None:
+    def advance(self, writes: object, position: Position) -> WriteRefused | None:
         """Commit a batch of a load, and simulate conflicts and shutdowns.
 
         The load's first batch in each handler call fails with a conflict, so that the batch is repeated. This exposes
