@@ -136,7 +136,7 @@ BENCHMARKS = DOCS / "benchmarks.md"
             r"Powertools \| A 100 MB file, 512 MiB",
         ),
         (r"A small message takes at most ([\d.]+) times as long", r"Powertools \| A small message, 512 MiB"),
-        (r"worst case is staging .* up to ([\d.]+) times the CPU time", r"Worst: Staging vs\. plain code \| [^|]+"),
+        (r"staging .* up to ([\d.]+) times the CPU time", r"Worst: Staging vs\. plain code \| [^|]+"),
     ],
     ids=["file", "small message", "worst"],
 )
