@@ -2,8 +2,8 @@
 
 import asyncio
 import io
-import os
 import json
+import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
