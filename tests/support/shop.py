@@ -74,9 +74,13 @@ class Shop:
 
     def pause(self, name: str) -> None:
         """Keep the waiting messages of a consumer from being received, and wait until none is hidden."""
-        url = self.variables(name)["CLAIM_CHECK_QUEUE_URL"]
         self.aws.lambda_.update_event_source_mapping(UUID=self.mapping(name), Enabled=False)
-        wait_until(lambda: max(self.aws.hidden_until(url).values()) <= time.time(), what="the last invocation")
+        self.wait_until_visible(name)
+
+    def wait_until_visible(self, name: str) -> None:
+        """Wait until no message of a stopped consumer is hidden. The emulator's times are rounded down."""
+        url = self.variables(name)["CLAIM_CHECK_QUEUE_URL"]
+        wait_until(lambda: max(self.aws.hidden_until(url).values()) + 1 <= time.time(), what="the last invocation")
 
     @contextmanager
     def between_attempts(self, name: str) -> Iterator[None]:

@@ -226,8 +226,7 @@ def test_the_runbook_stops_a_handler_that_triggers_itself(shop: Shop) -> None:
     assert min(map(float, rates)) >= 2, "the one message that was published would be 0.1"
 
     follow(shop, heading, "Fix", UUID=shop.mapping("orders"))
-    url = shop.variables("orders")["CLAIM_CHECK_QUEUE_URL"]
-    wait_until(lambda: max(shop.aws.hidden_until(url).values()) <= time.time(), what="the last invocation")
+    shop.wait_until_visible("orders")
     shop.deploy("handle")
     follow(shop, "Alarm ConsumerStopped", "Fix", UUID=shop.mapping("orders"))
     shop.settle()
