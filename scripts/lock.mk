@@ -38,7 +38,7 @@ lock-files: setup
 	  && mv requirements.txt.new $(PROJECT_REQUIREMENTS)
 	@date -u +%Y-%m-%dT%H:%M:%SZ > tests/support/locked_at.txt
 	@for folder in . docs/site $(TYPESCRIPT_EXAMPLE); do (cd $$folder && $(UPGRADE_NPM)) || exit 1; done
-	@$(MAKE) --no-print-directory setup
+	@$(MAKE) setup
 	@echo "Packages that aren't at their latest release, usually because another package limits them:"
 	@$(BIN)/uv pip list --quiet --outdated --exclude pip
 
