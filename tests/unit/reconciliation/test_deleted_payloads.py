@@ -50,16 +50,9 @@ class Subscriber(Fakes):
 
     name: str = ""
 
-    def inbox(self, **options: Any) -> InboxRepairs:
+    def inbox(self, **_options: Any) -> InboxRepairs:
         """Its inbox, which remembers as long as the plan says."""
-        options = {"max_attempts": 2, "table": None} | options
-        return InboxRepairs(
-            self.table,
-            consumer=self.name,
-            ttl_seconds=PLAN.days * DAY,
-            max_attempts=options["max_attempts"],
-            runtime=self.clock.runtime(),
-        )
+        return InboxRepairs(self.table, consumer=self.name, ttl_seconds=PLAN.days * DAY, runtime=self.clock.runtime())
 
 
 class Bucket:
