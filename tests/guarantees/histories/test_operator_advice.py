@@ -163,6 +163,7 @@ def test_an_overwritten_file_is_restored_only_if_the_newer_upload_does_not_corre
     error, _, next_steps = system.run("dlq show", message_id).partition("It cannot be redriven")
     assert "newer upload corrects" in error
     assert "newer upload" in next_steps
+    assert "newer upload corrects" in section("MissingPayload")
     if is_correction:
         system.run("dlq delete --go --id", message_id)
     else:

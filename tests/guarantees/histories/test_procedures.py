@@ -120,7 +120,7 @@ def test_recovering_lost_messages_without_ids_repeats_none_that_arrived(account,
     shop.queue.purge()
     account.function("consumer").enabled = True
 
-    is_warned = "only what your tables lack" in section("Recover lost messages")
+    is_warned = "other sender must repeat only what your tables lack" in section("Recover lost messages")
     send_without_an_id(shop, EACH_ROW_ONCE - loaded(shop) if is_warned else range(40))
     assert loaded(shop) == EACH_ROW_ONCE
 
@@ -158,7 +158,7 @@ def test_a_new_event_arrives_with_the_originals_fields(account, shop, monkeypatc
     account.wait(seconds=5)
 
     advice = section("Republish an event")
-    if fields and "`domain_ref`" in advice:
+    if fields and "If it has no `domain_ref` or attributes, you can use this command" in advice:
         with account.process({}):
             Producer.from_stack(NAME).publish(event("new", csv_file(3), event_version=2, **fields))
     else:
