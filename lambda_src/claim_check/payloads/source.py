@@ -10,7 +10,7 @@ The `handover` module deals with files that several events share, or that the ca
 import hashlib
 import json
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import IO, Final, Literal, NoReturn
@@ -87,7 +87,12 @@ class PayloadSource:
 
 @contextmanager
 def opened(
-    content: Readable, *, max_bytes: int, part_size: PartSize = lambda _: None, on_progress: OnProgress | None = None
+    content: Readable,
+    *,
+    max_bytes: int,
+    part_size: PartSize = lambda _: None,
+    on_progress: OnProgress | None = None,
+    turn: Hashable = None,
 ) -> Iterator[PayloadSource]:
     """Open and hash an event's payload. A source that cannot seek is copied to a temporary file.
 
@@ -105,7 +110,7 @@ def opened(
     if isinstance(content, WatchedFile):
         content.check_not_deleted()
     payload = content.file if isinstance(content, WatchedFile) else content
-    with borrowed(payload, max_bytes=max_bytes) as whole:
+    with borrowed(payload, max_bytes=max_bytes, turn=turn) as whole:
         section = content.payload_in(whole) if isinstance(content, WatchedFile) else whole
         length = section.length
         with explaining_errors(payload):

@@ -6,7 +6,7 @@ message groups. Each round is prepared and sent in *waves* of up to `WAVE` event
 
 import sys
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
@@ -17,6 +17,7 @@ from claim_check.errors import ClaimCheckError, InvalidEvent, Overtaken, Publish
 from claim_check.messages.event import Event
 from claim_check.messages.payload_kinds import Inline, SentInline
 from claim_check.payloads.handover import failure_of
+from claim_check.payloads.read_order import has_chained_streams, read_steps
 from claim_check.payloads.sections import Section
 from claim_check.payloads.source import PayloadSource, Readable, Step
 from claim_check.payloads.watched_files import WatchedFile
@@ -116,9 +117,14 @@ class Batch:
                 entries[index] = self._preparation.draft(event, trace_header, progress, index=index), payload
             except ClaimCheckError as error:
                 self._record_failure(index, event, event.message_id, error)
+        for round_entries in self._rounds(entries):
+            self._publish_round(round_entries)
+
+    def _rounds(self, entries: dict[int, _Entry]) -> list[list[_Entry]]:
+        if self._fifo and has_chained_streams([payload for _, payload in entries.values()]):
+            return [[entry] for entry in entries.values()]  # rounds by group would read them out of order
         items = [batching.Item(draft.index, 0, draft.group_id if self._fifo else None) for draft, _ in entries.values()]
-        for round_items in batching.rounds(items):
-            self._publish_round([entries[item.index] for item in round_items])
+        return [[entries[item.index] for item in round_items] for round_items in batching.rounds(items)]
 
     def _publish_round(self, entries: Sequence[_Entry]) -> None:
         """Publish at most one event from each FIFO message group. Each wave is sent while the next is prepared."""
@@ -147,17 +153,21 @@ class Batch:
         """Return each entry's message or error, in order. Small inline ones aren't worth handing to a thread."""
         small = [self._preparation.prepare_small(draft, payload) for draft, payload in entries]
         left = [entry for entry, prepared in zip(entries, small, strict=True) if prepared is None]
-        others = iter(self._threads.map(self._prepare, left))
+        outcomes: dict[int, Prepared | ClaimCheckError] = {}
+        for step in read_steps([payload for _, payload in left]):
+            results = self._threads.map(partial(self._prepare, turn=step.turn), [left[index] for index in step.indexes])
+            outcomes.update(zip(step.indexes, results, strict=True))
+        others = (outcomes[index] for index in range(len(left)))
         return [prepared or next(others) for prepared in small]
 
-    def _prepare(self, entry: _Entry) -> Prepared | ClaimCheckError:
+    def _prepare(self, entry: _Entry, turn: Hashable) -> Prepared | ClaimCheckError:
         draft, payload = entry
         if isinstance(payload, ClaimCheckError):
             return payload
         try:
             if payload is draft.event.payload:  # a snapshot was checked when it was taken
                 require_own_content(draft.event)
-            with self._preparation.open_payload(draft, payload) as source:
+            with self._preparation.open_payload(draft, payload, turn) as source:
                 if not _is_intact_snapshot(payload, source):
                     self._preparation.warn_of_changed_file(draft.event)
                 return self._preparation.prepare_inline(draft, source) or self._preparation.prepare_claim(draft, source)

@@ -5,7 +5,7 @@ Small JSON goes inline. Anything else is uploaded to S3, and the message carries
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -167,10 +167,16 @@ class Preparation:
             failure = failure_of(error)  # wraps any other type in a `PublishError`, and sets its cause
         raise failure
 
-    def open_payload(self, draft: Draft, payload: Readable) -> AbstractContextManager[PayloadSource]:
+    def open_payload(
+        self, draft: Draft, payload: Readable, turn: Hashable = None
+    ) -> AbstractContextManager[PayloadSource]:
         """Open a payload for reading. This checks its size, and computes its SHA-256."""
         return payload_source.opened(
-            payload, max_bytes=self.max_payload_bytes, part_size=self._writer.part_size, on_progress=draft.on_progress
+            payload,
+            max_bytes=self.max_payload_bytes,
+            part_size=self._writer.part_size,
+            on_progress=draft.on_progress,
+            turn=turn,
         )
 
     def prepare_small(self, draft: Draft, payload: object) -> Prepared | None:

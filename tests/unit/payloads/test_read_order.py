@@ -1,0 +1,134 @@
+"""The file objects of a list each give their own bytes, even if they share a position in a way that's hidden."""
+
+import gzip
+import io
+import os
+import random
+import tempfile
+import threading
+import zipfile
+from contextlib import ExitStack
+from types import SimpleNamespace
+
+import pytest
+from botocore.response import StreamingBody
+from django.core.files.uploadedfile import SimpleUploadedFile
+
+from claim_check import InvalidEvent
+from claim_check.payloads.read_order import read_steps
+from claim_check.testing.results import content_of
+from tests.support.batches import results_of
+from tests.support.payload_sources import Preempted
+from tests.unit.publish.test_producer import FIFO, Setup, event
+
+CONTENT = random.Random(0).randbytes(1_500_000)
+
+
+@pytest.fixture
+def path(tmp_path):
+    (tmp_path / "scan.pdf").write_bytes(CONTENT)
+    return tmp_path / "scan.pdf"
+
+
+@pytest.fixture
+def closing():
+    with ExitStack() as files:
+        yield files.enter_context
+
+
+def adapter(file):
+    return SimpleNamespace(read=file.read, seek=file.seek, tell=file.tell, seekable=file.seekable)
+
+
+def stream(file):
+    return SimpleNamespace(read=file.read)
+
+
+def descriptor_copy(file):
+    return os.fdopen(os.dup(file.fileno()), "rb")
+
+
+class NextPart:
+    def __init__(self, source, size):
+        self.source, self.left = source, size
+
+    def read(self, size):
+        piece = self.source.read(min(size, self.left))
+        self.left -= len(piece)
+        return piece
+
+
+def steps(payloads):
+    """Each step's indexes, in a tuple if they take turns."""
+    return [step.indexes if step.turn is None else tuple(step.indexes) for step in read_steps(payloads) if step.indexes]
+
+
+def stored(setup, events):
+    return [content_of(result.payload, setup.objects) for result in setup.producer.publish_batch(events)]
+
+
+def test_a_file_and_its_adapters_are_each_published_whole(path, closing):
+    file = closing(path.open("rb"))
+    payloads = [stream(file), file, adapter(file), file, adapter(file), closing(descriptor_copy(file))]
+
+    assert steps(payloads) == [(1, 2, 3, 4, 5), [0]]
+    assert stored(Setup(parallel=10), [event(payload) for payload in payloads]) == [CONTENT] * 6
+
+
+def test_adapters_over_a_file_on_which_threads_collide_take_turns():
+    file = Preempted(CONTENT)
+
+    assert stored(Setup(parallel=10), [event(adapter(file)) for _ in range(6)]) == [CONTENT] * 6
+
+
+def test_only_the_files_that_may_share_a_position_are_read_one_at_a_time(path):
+    payloads = [b"bytes", io.BytesIO(), adapter(io.BytesIO()), stream(io.BytesIO()), io.BytesIO(), path]
+
+    assert steps(payloads) == [[1, 4], (2,), [0, 3, 5]]
+
+
+def test_the_usual_file_objects_are_all_read_together(path, closing):
+    archive = closing(zipfile.ZipFile(io.BytesIO(), "a"))
+    archive.writestr("member", b"content")
+    file = closing(path.open("rb"))
+    payloads = [
+        *(path, file, file, io.BytesIO(), closing(gzip.open(io.BytesIO()))),  # noqa: SIM115
+        *(closing(tempfile.NamedTemporaryFile()), closing(tempfile.SpooledTemporaryFile())),  # noqa: SIM115
+        *(closing(archive.open("member")), closing(archive.open("member"))),
+        *(SimpleUploadedFile("a", b"content"), StreamingBody(io.BytesIO(), 0)),
+    ]
+
+    assert steps(payloads) == [list(range(len(payloads)))]
+
+
+@pytest.mark.parametrize("queue", [{}, {"queue_url": FIFO}], ids=["standard", "fifo"])
+def test_streams_that_continue_each_other_are_read_in_the_order_of_the_list(queue):
+    source = io.BytesIO(CONTENT)
+    groups = [{"group_id": group} if queue else {} for group in "aab"]
+    events = [event(NextPart(source, 500_000), **group) for group in groups]
+
+    assert steps([one.payload for one in events]) == [[0], [1], [2]]
+    assert stored(Setup(parallel=10, **queue), events) == [CONTENT[at : at + 500_000] for at in (0, 500_000, 1_000_000)]
+
+
+def test_streams_that_wait_for_each_other_are_still_read_together():
+    both = threading.Barrier(2, timeout=30)
+
+    def waiting(content):
+        source = io.BytesIO(content)
+        return SimpleNamespace(read=lambda size: (both.wait(), source.read(size))[1])
+
+    payloads = [waiting(b"out"), adapter(io.BytesIO(b"file")), waiting(b"err")]
+
+    assert stored(Setup(parallel=10), [event(payload) for payload in payloads]) == [b"out", b"file", b"err"]
+
+
+def test_a_closed_file_fails_only_its_own_event(path):
+    with path.open("rb") as file:
+        events = [event(file), event(adapter(io.BytesIO(b"content")))]
+    setup = Setup(parallel=10)
+
+    failed, published = results_of(setup.producer, events)
+
+    assert isinstance(failed.error, InvalidEvent)
+    assert content_of(published.payload, setup.objects) == b"content"
