@@ -3,16 +3,17 @@
 Two file objects that share a position would cut each other's payloads short. `claim_check.payloads.handover` makes them
 take turns, but only if their attributes lead to the same object, and in no particular order. That leaves three cases:
 
-- An application's adapter can reach another payload's file in any way, such as through its bound methods.
+- An application's adapter can reach another payload's file in any way, such as through a closure.
 - The operating system shares a position between copies of a descriptor.
 - Streams that each read the next part of one source get the right parts only in the list's order.
 
 All other streams have to be read together, because one can wait for another, as a process's stdout does for its stderr.
+So streams whose common source is hidden from `layers_of` are safe only in a generator.
 """
 
 import io
 import os
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -41,12 +42,17 @@ class ReadStep:
 class _File:
     layers: list[object]
     can_seek: bool
-    inodes: dict[int, tuple[int, int]]
-    """For each layer that has a descriptor, its `id` and the file on disk that it has open."""
 
     @property
     def is_transparent(self) -> bool:
         return all(f"{type(layer).__module__}.".startswith(_TRANSPARENT_MODULES) for layer in self.layers)
+
+
+def has_chained_streams(payloads: Sequence[object]) -> bool:
+    """Return whether a stream reads from the same source as another payload, so that their order matters."""
+    files = {id(payloads[index]): file for index, file in _files_in(payloads).items()}.values()
+    readers = Counter(id(layer) for file in files for layer in file.layers)
+    return any(readers[id(layer)] > 1 for file in files if not file.can_seek for layer in file.layers)
 
 
 def read_steps(payloads: Sequence[object]) -> list[ReadStep]:
@@ -56,37 +62,35 @@ def read_steps(payloads: Sequence[object]) -> list[ReadStep]:
     """
     files = _files_in(payloads)
     seekable = {index: file for index, file in files.items() if file.can_seek}
-    shared, chained = _maybe_shared(seekable), _chained(files)
-    if not shared and not chained and all(file.is_transparent for file in files.values()):
+    copied = _copied_descriptors([layer for file in seekable.values() for layer in file.layers])
+    shared = [
+        index
+        for index, file in seekable.items()
+        if not file.is_transparent or not copied.isdisjoint(map(id, file.layers))
+    ]
+    if not shared and all(file.is_transparent for file in files.values()):
         return [ReadStep(list(range(len(payloads))))]
     return [
         ReadStep([index for index in seekable if index not in shared]),
         ReadStep(shared, turn=object()),
-        *(ReadStep([index]) for index in chained),
-        ReadStep([index for index in range(len(payloads)) if index not in seekable and index not in chained]),
+        ReadStep([index for index in range(len(payloads)) if index not in seekable]),
     ]
 
 
-def has_chained_streams(payloads: Sequence[object]) -> bool:
-    """Return whether several streams read from one source, which makes their content depend on the order of reading."""
-    return bool(_chained(_files_in(payloads)))
-
-
-def _maybe_shared(files: dict[int, _File]) -> list[int]:
-    """Return the adapters, and the files that are open more than once, because a descriptor's copy looks like that."""
-    inodes = {layer: inode for file in files.values() for layer, inode in file.inodes.items()}
-    openings = Counter(inodes.values())
-    return [
-        index
-        for index, file in files.items()
-        if not file.is_transparent or any(openings[inode] > 1 for inode in file.inodes.values())
-    ]
-
-
-def _chained(files: dict[int, _File]) -> list[int]:
-    streams = {index: file for index, file in files.items() if not file.can_seek}
-    readers = Counter(id(layer) for stream in streams.values() for layer in stream.layers)
-    return [index for index, stream in streams.items() if any(readers[id(layer)] > 1 for layer in stream.layers)]
+def _copied_descriptors(layers: Sequence[object]) -> set[int]:
+    """Return the `id` of each raw file whose descriptor may be a copy of another's, or the original of a copy."""
+    by_inode: defaultdict[tuple[int, int], set[io.FileIO]] = defaultdict(set)
+    for layer in layers:
+        if isinstance(layer, io.FileIO):
+            with suppress(OSError, ValueError):  # an adapter may keep a file that it has closed
+                status = os.fstat(layer.fileno())
+                by_inode[status.st_dev, status.st_ino].add(layer)
+    return {
+        id(file)
+        for files in by_inode.values()
+        if len(files) > 1 and any(isinstance(file.name, int) for file in files)  # opening by name gives a new position
+        for file in files
+    }
 
 
 def _files_in(payloads: Sequence[object]) -> dict[int, _File]:
@@ -95,14 +99,5 @@ def _files_in(payloads: Sequence[object]) -> dict[int, _File]:
     for index, payload in enumerate(payloads):
         if hasattr(payload, "read") and not isinstance(payload, Section):
             with suppress(Exception):  # a closed or broken file fails its own event, when it's read
-                layers = layers_of(payload)
-                inodes = {id(layer): _inode_of(layer) for layer in layers if isinstance(layer, io.FileIO)}
-                files[index] = _File(layers, can_seek(cast("BinaryIO", payload)), inodes)
+                files[index] = _File(layers_of(payload), can_seek(cast("BinaryIO", payload)))
     return files
-
-
-def _inode_of(file: io.FileIO) -> tuple[int, int]:
-    with suppress(OSError, ValueError):  # an adapter may keep a file that it has closed
-        status = os.fstat(file.fileno())
-        return status.st_dev, status.st_ino
-    return 0, 0

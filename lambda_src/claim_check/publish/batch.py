@@ -73,17 +73,25 @@ class Batch:
         self, events: Iterable[Event], trace_header: str | None, on_progress: OnBatchProgress | None
     ) -> list[Published | Unpublished]:
         if isinstance(events, list | tuple):  # none of the caller's code runs between its events
-            window: windows.Window = [(event, event.payload) for event in events]
-            self._publish_window(window, trace_header, on_progress)
+            if has_chained_streams([event.payload for event in events]):
+                self._publish_in_windows(events, trace_header, on_progress)
+            else:
+                self._publish_window([(event, event.payload) for event in events], trace_header, on_progress)
             self._keep_ids_if_failed(events)
         else:
             self._keeps_bodies = False
-            remaining = map(self._checked, events)
-            with ExitStack() as cleanup:
-                while window := self._next_window(remaining, cleanup):
-                    self._publish_window(window, trace_header, on_progress)
-                    cleanup.close()
+            self._publish_in_windows(events, trace_header, on_progress)
         return [self._results[index] for index in range(len(self._results))]
+
+    def _publish_in_windows(
+        self, events: Iterable[Event], trace_header: str | None, on_progress: OnBatchProgress | None
+    ) -> None:
+        """Capture each event's payload before the next one's, even if the event is going to fail."""
+        remaining = map(self._checked, events)
+        with ExitStack() as cleanup:
+            while window := self._next_window(remaining, cleanup):
+                self._publish_window(window, trace_header, on_progress)
+                cleanup.close()
 
     def _keep_ids_if_failed(self, events: Sequence[Event]) -> None:
         """If the call is going to raise, let its published events keep their IDs too, for a retry of the whole list."""
@@ -117,14 +125,9 @@ class Batch:
                 entries[index] = self._preparation.draft(event, trace_header, progress, index=index), payload
             except ClaimCheckError as error:
                 self._record_failure(index, event, event.message_id, error)
-        for round_entries in self._rounds(entries):
-            self._publish_round(round_entries)
-
-    def _rounds(self, entries: dict[int, _Entry]) -> list[list[_Entry]]:
-        if self._fifo and has_chained_streams([payload for _, payload in entries.values()]):
-            return [[entry] for entry in entries.values()]  # rounds by group would read them out of order
         items = [batching.Item(draft.index, 0, draft.group_id if self._fifo else None) for draft, _ in entries.values()]
-        return [[entries[item.index] for item in round_items] for round_items in batching.rounds(items)]
+        for round_items in batching.rounds(items):
+            self._publish_round([entries[item.index] for item in round_items])
 
     def _publish_round(self, entries: Sequence[_Entry]) -> None:
         """Publish at most one event from each FIFO message group. Each wave is sent while the next is prepared."""

@@ -37,11 +37,13 @@ def closing():
 
 
 def adapter(file):
-    return SimpleNamespace(read=file.read, seek=file.seek, tell=file.tell, seekable=file.seekable)
+    """Hide a file in closures."""
+    names = ("read", "seek", "tell", "seekable")
+    return SimpleNamespace(**{name: lambda *arguments, name=name: getattr(file, name)(*arguments) for name in names})
 
 
 def stream(file):
-    return SimpleNamespace(read=file.read)
+    return SimpleNamespace(read=adapter(file).read)
 
 
 def descriptor_copy(file):
@@ -50,10 +52,10 @@ def descriptor_copy(file):
 
 class NextPart:
     def __init__(self, source, size):
-        self.source, self.left = source, size
+        self.read_source, self.left = source.read, size
 
     def read(self, size):
-        piece = self.source.read(min(size, self.left))
+        piece = self.read_source(min(size, self.left))
         self.left -= len(piece)
         return piece
 
@@ -92,7 +94,7 @@ def test_the_usual_file_objects_are_all_read_together(path, closing):
     archive.writestr("member", b"content")
     file = closing(path.open("rb"))
     payloads = [
-        *(path, file, file, io.BytesIO(), closing(gzip.open(io.BytesIO()))),  # noqa: SIM115
+        *(path, file, file, closing(path.open("rb")), io.BytesIO(), closing(gzip.open(io.BytesIO()))),  # noqa: SIM115
         *(closing(tempfile.NamedTemporaryFile()), closing(tempfile.SpooledTemporaryFile())),  # noqa: SIM115
         *(closing(archive.open("member")), closing(archive.open("member"))),
         *(SimpleUploadedFile("a", b"content"), StreamingBody(io.BytesIO(), 0)),
@@ -107,8 +109,24 @@ def test_streams_that_continue_each_other_are_read_in_the_order_of_the_list(queu
     groups = [{"group_id": group} if queue else {} for group in "aab"]
     events = [event(NextPart(source, 500_000), **group) for group in groups]
 
-    assert steps([one.payload for one in events]) == [[0], [1], [2]]
     assert stored(Setup(parallel=10, **queue), events) == [CONTENT[at : at + 500_000] for at in (0, 500_000, 1_000_000)]
+
+
+def test_an_event_that_fails_does_not_leave_its_part_to_the_next_one():
+    source = io.BytesIO(b"headerbody")
+    setup = Setup(FIFO, parallel=10)
+
+    without_group, rest = results_of(setup.producer, [event(NextPart(source, 6)), event(source, group_id="a")])
+
+    assert isinstance(without_group.error, InvalidEvent)
+    assert content_of(rest.payload, setup.objects) == b"body"
+
+
+def test_small_files_that_take_turns_are_still_uploaded_together():
+    setup = Setup(parallel=10)
+    setup.faults.on("put_if_absent", threading.Barrier(2, timeout=30).wait, times=2)
+
+    assert stored(setup, [event(Preempted(b"a")), event(Preempted(b"b"))]) == [b"a", b"b"]
 
 
 def test_streams_that_wait_for_each_other_are_still_read_together():
