@@ -97,7 +97,9 @@ def _files_in(payloads: Sequence[object]) -> dict[int, _File]:
     """Describe the application's file objects, by their indexes. A `Section` is the library's own."""
     files = {}
     for index, payload in enumerate(payloads):
-        if hasattr(payload, "read") and not isinstance(payload, Section):
-            with suppress(Exception):  # a closed or broken file fails its own event, when it's read
+        if isinstance(payload, bytes | Section):
+            continue
+        with suppress(Exception):  # a closed or broken file fails its own event, when it's read
+            if hasattr(payload, "read"):
                 files[index] = _File(layers_of(payload), can_seek(cast("BinaryIO", payload)))
     return files

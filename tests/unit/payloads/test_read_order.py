@@ -11,11 +11,12 @@ from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
+import urllib3
 from botocore.response import StreamingBody
 from django.core.files.uploadedfile import SimpleUploadedFile
 
-from claim_check import InvalidEvent
-from claim_check.payloads.read_order import read_steps
+from claim_check import InvalidEvent, Published, Unpublished
+from claim_check.payloads.read_order import has_chained_streams, read_steps
 from claim_check.testing.results import content_of
 from tests.support.batches import results_of
 from tests.support.payload_sources import Preempted
@@ -139,6 +140,25 @@ def test_streams_that_wait_for_each_other_are_still_read_together():
     payloads = [waiting(b"out"), adapter(io.BytesIO(b"file")), waiting(b"err")]
 
     assert stored(Setup(parallel=10), [event(payload) for payload in payloads]) == [b"out", b"file", b"err"]
+
+
+def test_streams_that_share_only_settings_or_a_log_are_not_chained():
+    retries, log = urllib3.Retry(read=3), io.BytesIO()
+    responses = [urllib3.HTTPResponse(stream(io.BytesIO()), preload_content=False, retries=retries) for _ in range(2)]
+    logged = [SimpleNamespace(read=io.BytesIO().read, log=log.write) for _ in range(2)]
+
+    assert not has_chained_streams([*responses, *logged])
+
+
+def test_a_file_that_loses_its_methods_fails_only_its_own_event():
+    class Stored:
+        file = io.BytesIO(b"content")
+        read = property(lambda self: self.file.read if self.file else int("no file"))
+
+    events = [event(Stored()), event()]
+    Stored.file = None
+
+    assert [type(result) for result in results_of(Setup(parallel=10).producer, events)] == [Unpublished, Published]
 
 
 def test_a_closed_file_fails_only_its_own_event(path):
