@@ -1,7 +1,8 @@
 """Publishes a batch of events.
 
-A generator is read in *windows*. The events of each are split into *rounds*, which preserve the order within FIFO
-message groups. Each round is prepared and sent in *waves* of up to `WAVE` events.
+A generator is read in *windows*. A list is one window, unless its streams read from one source. The events of each are
+split into *rounds*, which preserve the order within FIFO message groups. Each round is prepared and sent in *waves* of
+up to `WAVE` events.
 """
 
 import sys

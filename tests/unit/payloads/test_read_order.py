@@ -91,17 +91,21 @@ def test_only_the_files_that_may_share_a_position_are_read_one_at_a_time(path):
 
 
 def test_the_usual_file_objects_are_all_read_together(path, closing):
-    archive = closing(zipfile.ZipFile(io.BytesIO(), "a"))
-    archive.writestr("member", b"content")
-    file = closing(path.open("rb"))
-    payloads = [
-        *(path, file, file, closing(path.open("rb")), io.BytesIO(), closing(gzip.open(io.BytesIO()))),  # noqa: SIM115
-        *(closing(tempfile.NamedTemporaryFile()), closing(tempfile.SpooledTemporaryFile())),  # noqa: SIM115
-        *(closing(archive.open("member")), closing(archive.open("member"))),
-        *(SimpleUploadedFile("a", b"content"), StreamingBody(io.BytesIO(), 0)),
-    ]
+    with (
+        path.open("rb") as file,
+        path.open("rb") as opened_again,
+        gzip.open(io.BytesIO()) as compressed,
+        tempfile.NamedTemporaryFile() as named,
+        tempfile.SpooledTemporaryFile() as spooled,
+    ):
+        archive = closing(zipfile.ZipFile(io.BytesIO(), "a"))
+        archive.writestr("member", b"content")
+        members = [closing(archive.open("member")) for _ in range(2)]
+        of_other_libraries = [SimpleUploadedFile("a", b"content"), StreamingBody(io.BytesIO(), 0)]
+        payloads = [path, file, file, opened_again, io.BytesIO(), compressed, named, spooled]
+        payloads += members + of_other_libraries
 
-    assert steps(payloads) == [list(range(len(payloads)))]
+        assert steps(payloads) == [list(range(len(payloads)))]
 
 
 @pytest.mark.parametrize("queue", [{}, {"queue_url": FIFO}], ids=["standard", "fifo"])
